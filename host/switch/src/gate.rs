@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::era::Era;
+use crate::mutant::Mutant;
 use crate::route::{Route, Stage};
 
 /// Longer than the election of a new leader for the topic of the gateways.
@@ -91,7 +92,7 @@ impl Gate {
     /// Returns false if the command may have gone on without this gateway. Neither the request nor its response may pass then.
     pub fn honors(&self, pass: &Pass) -> bool {
         let state = self.0.borrow();
-        state.lease == pass.lease && state.has_lease()
+        state.lease == pass.lease && state.has_lease() || Mutant::IgnoredLease.is_active()
     }
 
     pub fn era(&self) -> Arc<Era> {
@@ -137,6 +138,7 @@ impl Gate {
 
     pub(crate) fn is_drained(&self) -> bool {
         self.0.borrow().earlier.iter().all(|changes| changes.strong_count() == 0)
+            || Mutant::AlwaysDrained.is_active()
     }
 }
 

@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use verbatim_client::cluster::Topics;
 use verbatim_mirror::direct::{Role, STATE_TOPIC};
 
+use crate::mutant::Mutant;
 use crate::route::{Route, Stage};
 use crate::site::Site;
 
@@ -73,7 +74,7 @@ async fn follow_promotion(source: &Site, target: &Site, route: &Route) -> anyhow
 /// Returns the topics that the attempt has not promoted, and no longer can.
 async fn unpromoted<'a>(target: &Site, topics: &[&'a str]) -> anyhow::Result<Vec<&'a str>> {
     let mut described = target.with_address(target.copies.describe(topics).await)?;
-    if described.values().any(|copy| copy.is_sealed) {
+    if described.values().any(|copy| copy.is_sealed) && !Mutant::SealedFallBack.is_active() {
         target.with_address(target.copies.withdraw_promotions(topics).await)?;
         described = target.with_address(target.copies.describe(topics).await)?;
         ensure!(!described.values().any(|copy| copy.is_sealed), "another command has sealed the copies");

@@ -45,6 +45,11 @@ pub(crate) enum Fault {
     LateResponse,
     /// The leader lacks replicas for this one write, and has just forgotten the producers of old records.
     RefusedWrite,
+    /// The leader gets to the write of a client only at this time, or just after the promotion.
+    SlowWrite {
+        until: Ms,
+        is_refused: bool,
+    },
     Cluster(Mishap),
 }
 
@@ -145,6 +150,11 @@ impl Strike {
         }
     }
 
+    pub(crate) fn desertion(random: &mut Random) -> Self {
+        let fault = Fault::Before(pick(random, &[Signal::Kill, Signal::Suspend]));
+        Self { from: Phase::Checking, stage: Some(Stage::Promoting), aim: Some("Proposal"), rarity: 1, fault }
+    }
+
     fn hits(&self, call: &Call, stage: Stage, rarity: u64, random: &mut Random) -> bool {
         self.aim.is_none_or(|aim| aim == call.kind())
             && match self.stage {
@@ -204,12 +214,27 @@ impl World {
             .take_if(|strike| process.phase >= strike.from && strike.hits(call, stage, rarity, random))
         {
             Some(strike) => strike.fault,
+            None if self.live.lags > 0 && call.is_client_write() && lags(stage, random) => {
+                self.live.lags -= 1;
+                Fault::SlowWrite {
+                    until: now() + pick(random, &[300, 2_500, 2_500, 2_500]),
+                    is_refused: random.one_in(4),
+                }
+            }
+            None if call.kind() == "IdempotentWrite"
+                && packet.connection.side != self.source
+                && std::mem::take(&mut self.live.refuses_first) =>
+            {
+                Fault::RefusedWrite
+            }
             None if self.failures > 0 && random.one_in(distance) => {
                 self.failures -= 1;
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
                     Fault::Cluster(Mishap::NewCoordinator)
-                } else if ["Produce", "WriteTxnMarkers"].contains(&call.kind()) && random.one_in(3) {
+                } else if (["Produce", "WriteTxnMarkers"].contains(&call.kind()) || call.is_client_write())
+                    && random.one_in(3)
+                {
                     Fault::RefusedWrite
                 } else {
                     failure(random)
@@ -218,12 +243,12 @@ impl World {
             None => return None,
         };
         self.journal.note(format_args!("p{id} FAULT {fault:?} at {} {call}", packet.connection));
-        self.journal.count(format!("faults: {fault:?}"));
+        self.journal.count(format!("faults: {}", format!("{fault:?}").split(' ').next().unwrap()));
         self.journal.count(format!("faults at: {}", if call.is_change() { call.kind() } else { "a read" }));
-        self.journal.count(match process.gateway {
-            Some(_) => format!("faults of gateways in: {stage:?}"),
-            None if self.scenario.is_live => format!("faults of commands in: {stage:?}"),
-            None => format!("faults in: {:?}", process.phase),
+        self.journal.count(match process.command.action {
+            Action::Gateway(_) => format!("faults of gateways in: {stage:?}"),
+            _ if self.scenario.is_live => format!("faults of commands in: {stage:?}"),
+            _ => format!("faults in: {:?}", process.phase),
         });
         Some(fault)
     }
@@ -256,7 +281,7 @@ impl World {
         if !std::mem::take(&mut process.is_paused) {
             return;
         }
-        let is_stopped = process.gateway.is_none() && self.random.one_in(3);
+        let is_stopped = !process.is_gateway() && self.random.one_in(3);
         self.journal.note(format_args!("p{id} wakes{}", if is_stopped { " and is stopped" } else { "" }));
         process.delays.push(process.clock..now());
         if is_stopped {
@@ -302,6 +327,15 @@ impl World {
         self.processes.iter_mut().for_each(|process| {
             process.delays.push(now()..until + BACKOFF * if until > now() { 2 } else { 1 })
         });
+    }
+}
+
+/// Returns true if a write of a client in this stage is to be slow.
+fn lags(stage: Stage, random: &mut Random) -> bool {
+    match stage {
+        Stage::Preparing => random.one_in(8),
+        Stage::Draining | Stage::Holding => true,
+        _ => false,
     }
 }
 

@@ -13,19 +13,19 @@ mod produce;
 pub(crate) mod restrictions;
 mod storage;
 mod topics;
-mod transactions;
+pub(crate) mod transactions;
 pub(crate) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};
 
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::protocol::StrBytes;
 
 use crate::system::Ms;
 use acls::{Acl, Operation};
+use clients::{Effect, Role, Share};
 use log::{Log, Record};
 use membership::Group;
 use restrictions::Restriction;
@@ -76,7 +76,6 @@ pub(crate) struct Cluster {
     pub(crate) changes: Vec<Change>,
     transactors: BTreeMap<String, Transactor>,
     last_id: i64,
-    last_requests: BTreeMap<clients::Role, u64>,
 }
 
 pub(crate) struct Topic {
@@ -85,7 +84,7 @@ pub(crate) struct Topic {
     pub(crate) logs: Vec<Log>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Partition {
     pub(crate) topic: String,
     pub(crate) index: i32,
@@ -108,7 +107,9 @@ pub(crate) enum Change {
         name: String,
         topic: Topic,
     },
-    Client(clients::Request),
+    Client(Role, Effect),
+    /// A gateway has given a group these members.
+    Rebuilt(Vec<Share>),
     /// A change of which only the final result is judged.
     Other(String),
 }
@@ -118,6 +119,8 @@ pub(crate) enum Change {
 struct Context {
     node: i32,
     version: i16,
+    /// The client for which a gateway has forwarded it.
+    role: Option<Role>,
     /// The time for which its response has been delayed, unless this is the first attempt.
     waited: Option<Ms>,
 }
@@ -192,7 +195,6 @@ impl Cluster {
             coordinator: 0,
             refuses_writes: false,
             last_id: 0,
-            last_requests: BTreeMap::new(),
         }
     }
 
@@ -232,6 +234,10 @@ impl Cluster {
         require(context.node == self.coordinator, ErrorCode::NotCoordinator)
     }
 
+    fn note_effect(&mut self, context: Context, effect: Effect) {
+        self.changes.extend(context.role.map(|role| Change::Client(role, effect)));
+    }
+
     pub(crate) fn new_id(&mut self) -> i64 {
         self.last_id += 1;
         self.last_id
@@ -246,7 +252,7 @@ fn code<T>(result: &Result<T, ErrorCode>) -> i16 {
     result.as_ref().err().map_or(0, |error| error.number())
 }
 
-fn text<T: From<StrBytes>>(text: &str) -> T {
+pub(crate) fn text<T: From<StrBytes>>(text: &str) -> T {
     StrBytes::from_string(text.to_owned()).into()
 }
 
@@ -258,4 +264,4 @@ macro_rules! message {
         message
     }};
 }
-use message;
+pub(crate) use message;

@@ -1,7 +1,8 @@
 //! The gateways of a live migration, and their part in the story of a seed.
 
-mod clients;
-pub(crate) mod gateway;
+mod board;
+pub(crate) mod clients;
+pub(crate) mod gateways;
 mod oracle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,54 +12,65 @@ use verbatim_switch::Stage;
 
 use crate::applications::GROUP;
 use crate::faults::Strike;
-use crate::kafka::clients::{Role, TIMEOUT};
+use crate::kafka::clients::{Role, Share};
 use crate::kafka::{Both, Partition, Side};
+use crate::ledger::Property;
 use crate::oracle::Violation;
-use crate::process::{Action, Command};
+use crate::process::{Action, Command, RESTART_MAX};
 use crate::scenario::{Weather, within};
 use crate::system::{Ms, now};
 use crate::world::{Event, World};
-use clients::Client;
+use board::{Burst, Reading, board};
 use oracle::Route;
 
-/// The ids of the members, which are also their assignments. The first one is the leader.
-const MEMBERS: [&str; 2] = ["first", "second"];
-const GENERATION: i32 = 7;
-/// The time in which undisturbed gateways serve all clients.
-const SERVED_WITHIN: Ms = 60_000;
+/// The time in which undisturbed gateways serve all clients. A rebalance may await a member that has gone.
+const SERVED_WITHIN: Ms = 120_000;
 
 #[derive(Default)]
 pub(crate) struct Live {
     /// The last process of each gateway.
     gateways: [usize; 2],
-    clients: BTreeMap<Role, Client>,
-    /// True while they begin nothing new.
-    are_resting: bool,
-    /// True if a transaction is to hang when the next cut-over begins.
-    will_hang: bool,
-    last_request: u64,
-    /// The offsets up to which the consumers may read, and their acknowledged commits.
-    ends: BTreeMap<Partition, i64>,
+    /// The number of writes that the source may still delay around a switch.
+    pub(crate) lags: u64,
+    /// True if the target is to refuse the first write of the idempotent producer, which the next one could overtake.
+    pub(crate) refuses_first: bool,
+    /// The correlation id of each client's latest request to a coordinator that has arrived.
+    pub(crate) latest: BTreeMap<Role, i32>,
+    /// What the clients have reported, and the values that a broker has refused.
+    stored: BTreeMap<Role, Vec<(Partition, String)>>,
+    bursts: Vec<Burst>,
+    readings: Vec<Reading>,
     commits: BTreeMap<Partition, i64>,
-    /// The numbers of the requests that have changed a source after its promotion.
-    stranded: BTreeSet<u64>,
+    refused: BTreeSet<String>,
+    /// True if a request has changed a source after its promotion.
+    has_stranded: bool,
     routes: Both<Route>,
     /// The beginning of the last hold.
     held: Ms,
+    /// From `promoting` on: the steps of the sealed copies, and the members that have no stand-ins yet.
+    seals: BTreeMap<String, u64>,
+    moving: Option<Vec<Share>>,
 }
 
 impl World {
     pub(crate) fn start_gateways(&mut self) {
         self.end_transactions(1);
-        let old = &mut self.clusters[Side::Old];
-        for (name, topic) in &mut old.topics {
+        let mut partitions = Vec::new();
+        for (name, topic) in &mut self.clusters[Side::Old].topics {
             for (index, log) in (0..).zip(&mut topic.logs) {
                 // They would count as producers without a gateway.
                 log.expire_producers(i64::MAX);
-                self.live.ends.insert(Partition::new(name, index), log.end);
+                partitions.push((Partition::new(name, index), log.start));
             }
         }
-        old.groups.get_mut(GROUP).unwrap().populate(&MEMBERS, GENERATION, TIMEOUT.into());
+        for (partition, start) in partitions {
+            self.clusters[Side::Old].consume(GROUP, &partition, start);
+            self.record(&partition.topic, Property::Offset(partition.index));
+            self.live.commits.insert(partition, start);
+        }
+        board(|board| {
+            (board.offered, board.commits) = (self.live.commits.clone(), self.live.commits.clone())
+        });
         for cluster in &mut self.clusters.0 {
             cluster.add_topic(
                 GATEWAYS_TOPIC,
@@ -66,12 +78,18 @@ impl World {
                 [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
             );
         }
-        let roles = [Role::Idempotent, Role::Consumer]
-            .into_iter()
-            .chain(self.scenario.has_transactions.then_some(Role::Transactional));
-        self.live.clients = roles.map(|role| (role, Client::default())).collect();
         (0..2).for_each(|number| self.start_gateway(number));
-        self.pass(2_000);
+        self.start(Command { action: Action::Clients, source: Side::Old, timeout: None });
+        self.pass(3_000);
+    }
+
+    /// Does the work of a tick.
+    pub(crate) fn watch_clients(&mut self) {
+        self.judge_reports();
+        self.live.gateways.into_iter().for_each(|id| self.judge_hold(id));
+        for side in Side::ALL.into_iter().filter(|side| self.clusters[*side].has_transactions()) {
+            self.applications.in_transaction[side] = Some(now());
+        }
     }
 
     pub(crate) fn start_gateway(&mut self, number: usize) {
@@ -80,7 +98,7 @@ impl World {
     }
 
     pub(crate) fn restart_gateway(&mut self, number: usize) {
-        let at = now() + within(&mut self.random, 100..10_000);
+        let at = now() + within(&mut self.random, 100..RESTART_MAX);
         self.schedule(at, Event::Restart { gateway: number });
     }
 
@@ -90,11 +108,16 @@ impl World {
     }
 
     pub(crate) fn disturb_gateways(&mut self) {
-        (self.applications.stragglers, self.live.will_hang) = (0, self.random.one_in(4));
+        self.applications.stragglers = 0;
+        board(|board| (board.will_hang, board.visits) = (self.random.one_in(3), self.random.below(3)));
+        let lags = self.scenario.weather == Weather::Lagging
+            || self.scenario.weather != Weather::Fair && self.random.one_in(4);
+        (self.live.lags, self.live.refuses_first) = (if lags { 3 } else { 0 }, lags);
         for (number, id) in self.live.gateways.into_iter().enumerate() {
             // One of them must serve the clients in the end.
-            self.processes[id].strike =
-                self.random.one_in(3).then(|| Strike::of_gateway(&mut self.random, number == 0));
+            let is_struck =
+                ![Weather::Fair, Weather::Lagging].contains(&self.scenario.weather) && self.random.one_in(3);
+            self.processes[id].strike = is_struck.then(|| Strike::of_gateway(&mut self.random, number == 0));
         }
         if self.scenario.weather == Weather::Stranding {
             self.processes[self.live.gateways[0]].strike = Some(Strike::stranding());
@@ -102,9 +125,10 @@ impl World {
     }
 
     pub(crate) fn calm_gateways(&mut self) {
-        self.live.will_hang = false;
+        self.live.lags = 0;
+        board(|board| (board.will_hang, board.visits) = (false, 0));
         self.live.gateways.into_iter().for_each(|id| self.processes[id].strike = None);
-        self.live.clients.values_mut().for_each(|client| client.due = client.due.min(now() + 1_000));
+
         if self.random.one_in(2) {
             self.wake(self.live.gateways[0]);
         }
@@ -117,11 +141,18 @@ impl World {
     /// Wakes a suspended gateway, lets the clients go on for a moment, and judges what they have stored.
     pub(crate) fn check_clients(&mut self) {
         self.live.gateways.into_iter().for_each(|id| self.wake(id));
-        self.pass(1_500);
-        self.live.are_resting = true;
-        let are_idle = |world: &Self| world.live.clients.values().all(Client::is_idle);
+        // The visitor makes the members take over from their stand-ins.
+        board(|board| board.visits = self.random.below(2));
+        self.pass(2_000);
+        board(|board| board.are_resting = true);
+        let are_idle = |_: &Self| board(|board| board.busy.is_empty() && board.reports.is_empty());
         let have_arrived = |world: &Self| world.live.gateways.into_iter().all(|id| world.serves_home(id));
         if self.run_until(SERVED_WITHIN, |world| are_idle(world) && have_arrived(world)) {
+            // The last records with `acks=0` may still be on their way.
+            self.pass(500);
+            if !self.run_until(SERVED_WITHIN, Self::is_all_read) {
+                self.journal.report(Violation::Hang, format!("the group remains at {:?}", self.live.commits));
+            }
             self.judge_records();
         } else if have_arrived(self) {
             self.journal.report(Violation::Hang, "a client gets no response".to_owned());
@@ -131,6 +162,6 @@ impl World {
                 "a gateway does not serve the cluster with the topics".to_owned(),
             );
         }
-        self.live.are_resting = false;
+        board(|board| board.are_resting = false);
     }
 }

@@ -1,75 +1,52 @@
 //! The defects that the simulation must find.
 
-use std::sync::OnceLock;
-
 use verbatim_mirror::mutant::Mutant as Safeguard;
 use verbatim_sim::Random;
+use verbatim_switch::mutant::Mutant as OfGateway;
 
 use crate::kafka::Side;
 use crate::oracle::Violation;
-use crate::runner;
 use crate::scenario::{LIVE_FROM, Scenario, Weather};
+use crate::{LIVE_SEEDS, runner};
 
 /// The seeds among which one must find a mutant.
 const SEARCHED: u64 = 5_000;
 
-static FLAW: OnceLock<Flaw> = OnceLock::new();
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mutant {
     Command(Safeguard),
-    Gateway(Flaw),
-}
-
-/// A defect of the simulated gateways.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Flaw {
-    /// They pass on a response after their lease has ended.
-    IgnoredLease,
-    /// They forward the retry of a batch that the source has stored.
-    IgnoredSequences,
-    UnmappedProducer,
-    ConfusedMembers,
-    /// They cannot change the route.
-    EndlessHold,
-}
-
-impl Flaw {
-    pub(crate) fn is_active(self) -> bool {
-        FLAW.get() == Some(&self)
-    }
+    Gateway(OfGateway),
 }
 
 impl Mutant {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let flaws = [
-            Flaw::IgnoredLease,
-            Flaw::IgnoredSequences,
-            Flaw::UnmappedProducer,
-            Flaw::ConfusedMembers,
-            Flaw::EndlessHold,
-        ];
-        Safeguard::ALL.map(Self::Command).into_iter().chain(flaws.map(Self::Gateway))
+        Safeguard::ALL.map(Self::Command).into_iter().chain(OfGateway::ALL.map(Self::Gateway))
     }
 
     pub(crate) fn name(self) -> String {
         match self {
             Self::Command(safeguard) => format!("{safeguard:?}"),
-            Self::Gateway(flaw) => format!("{flaw:?}"),
+            Self::Gateway(safeguard) => format!("{safeguard:?}"),
         }
     }
 
     pub(crate) fn activate(self) {
         match self {
             Self::Command(safeguard) => safeguard.activate(),
-            Self::Gateway(flaw) => FLAW.set(flaw).unwrap(),
+            Self::Gateway(safeguard) => safeguard.activate(),
         }
     }
 
     /// Searches instead of naming a seed, because every change of the product gives the seeds other runs.
     pub(crate) fn is_found(self) -> bool {
-        let seeds =
-            runner::given_seeds(if matches!(self, Self::Gateway(_)) { LIVE_FROM } else { 0 }, SEARCHED);
+        let seeds = match self {
+            Self::Command(_) => runner::given_seeds(0, SEARCHED),
+            // A usual run of the tests must notice the loss of these safeguards.
+            Self::Gateway(OfGateway::AlwaysDrained | OfGateway::SealedFallBack) => {
+                runner::given_seeds(LIVE_FROM, LIVE_SEEDS)
+            }
+            Self::Gateway(_) => runner::given_seeds(LIVE_FROM, SEARCHED),
+        };
         seeds.filter(|seed| self.suits(&Scenario::new(*seed, &mut Random::new(*seed)))).any(|seed| {
             let finding = runner::run(seed, Some(self)).finding;
             let finding = finding.filter(|found| {
@@ -83,11 +60,14 @@ impl Mutant {
 
     const fn violations(self) -> &'static [Violation] {
         match self {
-            Self::Gateway(Flaw::IgnoredLease) => &[Violation::LateWrite],
-            Self::Gateway(Flaw::IgnoredSequences) => &[Violation::WrongRecords],
-            Self::Gateway(Flaw::UnmappedProducer) => &[Violation::ClientError],
-            Self::Gateway(Flaw::ConfusedMembers) => &[Violation::WrongHandover],
-            Self::Gateway(Flaw::EndlessHold) => &[Violation::LongHold],
+            Self::Gateway(mutant) => match mutant {
+                OfGateway::AlwaysDrained | OfGateway::IgnoredLease => &[Violation::LateWrite],
+                OfGateway::SealedFallBack => &[Violation::StaleSeal],
+                OfGateway::EndlessHold => &[Violation::LongHold],
+                OfGateway::IgnoredSequences | OfGateway::DroppedWrites => &[Violation::WrongRecords],
+                OfGateway::OvertakingBatch | OfGateway::UnmappedProducer => &[Violation::ClientError],
+                OfGateway::ConfusedMembers => &[Violation::WrongHandover],
+            },
             Self::Command(mutant) => match mutant {
                 // The log still has the promotion, so its loss shows when a command acts as if there were none.
                 Safeguard::OverwrittenPromotion => &[Violation::ErasedPromotion, Violation::BothWritable],
@@ -107,9 +87,16 @@ impl Mutant {
     fn suits(self, scenario: &Scenario) -> bool {
         match self {
             Self::Command(mutant) => can_show(scenario, mutant),
-            Self::Gateway(Flaw::IgnoredLease) => scenario.weather == Weather::Stranding,
-            Self::Gateway(Flaw::EndlessHold) => scenario.weather == Weather::Overtaking,
-            Self::Gateway(_) => scenario.weather == Weather::Fair,
+            Self::Gateway(OfGateway::IgnoredLease) => {
+                scenario.weather == Weather::Stranding && !scenario.fences
+            }
+            Self::Gateway(OfGateway::EndlessHold | OfGateway::SealedFallBack) => {
+                scenario.weather == Weather::Desertion
+            }
+            Self::Gateway(OfGateway::AlwaysDrained | OfGateway::OvertakingBatch) => {
+                scenario.weather == Weather::Lagging
+            }
+            Self::Gateway(_) => true,
         }
     }
 }

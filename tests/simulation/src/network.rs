@@ -3,7 +3,7 @@
 use crate::faults::Fault;
 use crate::journal::Detail;
 use crate::kafka::wire::Call;
-use crate::mutants::Flaw;
+
 use crate::oracle::limits::Culprit;
 use crate::process::Exit;
 use crate::scenario::{pick, within};
@@ -19,6 +19,8 @@ const LATE_REQUEST_MAX: Ms = 900;
 pub(crate) struct Link {
     request: Ms,
     response: Ms,
+    /// True once the broker has failed to send a response. It then discards the requests that it has not begun.
+    is_reset: bool,
 }
 
 pub(crate) struct Sent {
@@ -37,7 +39,7 @@ impl World {
             return self.processes[process].held.push(packet);
         } else if self.processes[process].exit == Some(Exit::Killed) || connection.is_closed() {
             return;
-        } else if self.is_blocked(process, &packet) {
+        } else if self.processes[process].cut_off == Some(connection.side) {
             // Otherwise, the request times out.
             return if self.random.one_in(2) {
                 connection.close()
@@ -65,14 +67,8 @@ impl World {
         self.schedule(at, Event::Arrival { connection, requests });
     }
 
-    fn is_blocked(&self, id: usize, packet: &Packet) -> bool {
-        let process = &self.processes[id];
-        process.cut_off == Some(packet.connection.side)
-            || Flaw::EndlessHold.is_active() && process.gateway.is_some() && packet.calls[0].kind() == "Route"
-    }
-
     pub(crate) fn receive(&mut self, connection: Connection, requests: Vec<Sent>) {
-        if sockets::is_down(connection.side) {
+        if sockets::is_down(connection.side) || self.links[&connection].is_reset {
             return;
         }
         let has_changed =
@@ -93,9 +89,14 @@ impl World {
     fn serve(&mut self, connection: Connection) {
         let mut queue = self.waiting.remove(&connection).unwrap_or_default();
         while let Some(Sent { process, call, fault }) = queue.front_mut() {
+            if self.is_overtaken(call) {
+                return connection.close();
+            }
+            let is_slow = matches!(fault, Some(Fault::SlowWrite { until, .. }) if now() < *until && self.is_home_of_all(connection.side));
             let cluster = &mut self.clusters[connection.side];
-            cluster.refuses_writes = matches!(fault, Some(Fault::RefusedWrite));
-            let Some(frame) = cluster.handle(connection.node, call) else {
+            cluster.refuses_writes =
+                matches!(fault, Some(Fault::RefusedWrite | Fault::SlowWrite { is_refused: true, .. }));
+            let Some(frame) = (!is_slow).then(|| cluster.handle(connection.node, call)).flatten() else {
                 self.waiting.insert(connection, queue);
                 return;
             };
@@ -117,10 +118,22 @@ impl World {
             }
             let link = self.links.entry(connection).or_default();
             link.response = link.response.max(arrival);
-            let at = link.response;
+            link.is_reset = call.role.is_some() && connection.is_dropped();
+            let (at, is_reset) = (link.response, link.is_reset);
             self.schedule(at, Event::Response { connection, frame });
+            if is_reset {
+                return;
+            }
             queue.pop_front();
         }
+    }
+
+    /// Returns true if a coordinator has seen a later request of this client. The earlier one could do harm without any gateway.
+    fn is_overtaken(&mut self, call: &Call) -> bool {
+        let Some(role) = call.role.filter(|_| call.is_ordered()) else { return false };
+        let latest = self.live.latest.entry(role).or_default();
+        *latest = call.correlation_id.max(*latest);
+        call.correlation_id < *latest
     }
 
     fn arrival(&mut self, connection: Connection) -> Ms {

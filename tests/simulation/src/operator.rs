@@ -59,6 +59,10 @@ impl World {
                 (0..=self.random.below(3)).for_each(|round| self.disturb(round))
             }
             Weather::Overtaking => self.suspend(),
+            Weather::Desertion => {
+                let id = self.launch(Action::Run, None);
+                self.processes[id].strike = Some(Strike::desertion(&mut self.random));
+            }
             Weather::Intrusion if self.source == Side::Old => self.suffer_intrusion(),
             Weather::Failures if self.random.one_in(3) => self.lose_source(),
             _ => _ = self.launch(Action::Run, None),

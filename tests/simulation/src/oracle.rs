@@ -54,14 +54,18 @@ pub(crate) enum Violation {
     /// A command has failed although its checks have passed, or it was refused and has changed something.
     FalseApproval,
     LateRefusal,
-    /// A gateway has changed the target before the promotion, or acknowledged a change of the source after it.
+    /// A gateway has changed the target before the promotion, or the source after it: without a fault, or with an acknowledgement.
     EarlyWrite,
     LateWrite,
     /// The acknowledged records of a client are lost, repeated or reordered.
     WrongRecords,
+    /// A consumer has missed a record, or read one that its topic does not have at this offset.
+    WrongReading,
+    /// The clients have returned to the source, although the copies can still be promoted.
+    StaleSeal,
     /// A route or a gateway leads to the cluster that does not have the topics.
     WrongEra,
-    /// A producer has got a wrong sequence number, or a member a wrong assignment.
+    /// A member has got the assignment of another one.
     WrongHandover,
     ClientError,
     /// An undisturbed gateway has held its clients beyond the limit.

@@ -1,9 +1,8 @@
-//! One command or gateway, with a runtime and a clock of its own.
+//! A command, a gateway or all clients, with a runtime and a clock of its own.
 
 use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use regex::Regex;
 use tokio::runtime::{Builder, Runtime};
@@ -11,20 +10,24 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, advance, timeout};
 use verbatim_admin::connect::{self, Bootstrap};
 use verbatim_admin::migration::{LiveOptions, Migration, MigrationConfig, Phase, Status};
+use verbatim_gateway::Gateway;
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
+use verbatim_sim::Random;
 
 use crate::applications::{GROUP, TOPICS};
 use crate::faults::Strike;
 use crate::kafka::{FIRST_PORT, Side};
-use crate::live::gateway::Gateway;
+use crate::live::{clients, gateways};
 use crate::scenario::{Scenario, Weather};
 use crate::sockets::{self, Packet};
-use crate::system::{Ms, now, set_now};
+use crate::system::{Ms, duration, now, set_now};
 
 /// The undisturbed time that a command may need from a look at the source to the step that depends on it.
 const LOOK: Ms = 400;
+/// The time after which a gateway that has ended is started again.
+pub(crate) const RESTART_MAX: Ms = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -32,6 +35,7 @@ pub(crate) enum Action {
     Abort,
     /// Runs the gateway with this number.
     Gateway(usize),
+    Clients,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +56,8 @@ pub(crate) enum Exit {
 pub(crate) struct Process {
     pub(crate) command: Command,
     migration: Option<Arc<Migration>>,
-    pub(crate) gateway: Option<Gateway>,
+    /// Set when a gateway has started.
+    pub(crate) gateway: Arc<OnceLock<Gateway>>,
     /// The cluster that its requests do not reach.
     pub(crate) cut_off: Option<Side>,
     pub(crate) phase: Phase,
@@ -82,7 +87,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(scenario: &Scenario, command: Command) -> Self {
+    pub(crate) fn start(scenario: &Scenario, command: Command, random: &mut Random) -> Self {
         let (begun, clock) = (Instant::now(), now());
         let follow = move || set_now(clock + Ms::try_from(begun.elapsed().as_millis()).unwrap());
         let runtime = Builder::new_current_thread()
@@ -92,19 +97,21 @@ impl Process {
             .on_thread_start(|| panic!("a blocking task would leave the simulation"))
             .build()
             .unwrap();
-        let (migration, gateway) = runtime.block_on(async {
+        let ((sender, result), (mut migration, gateway, approval)) = (oneshot::channel(), Default::default());
+        runtime.block_on(async {
             match command.action {
-                Action::Gateway(number) => (None, Some(Gateway::start(number))),
-                _ => (Some(Arc::new(Migration::new(config(scenario, command)))), None),
+                Action::Gateway(number) => drop(tokio::spawn(serve(number, Arc::clone(&gateway), sender))),
+                Action::Clients => clients::start(scenario, random),
+                Action::Run | Action::Abort => {
+                    let running = Arc::new(Migration::new(config(scenario, command)));
+                    let asked = (scenario.weather == Weather::Restricted).then(|| Arc::clone(&approval));
+                    migration = Some(Arc::clone(&running));
+                    tokio::spawn(async move {
+                        sender.send(execute(&running, command.action, asked.as_deref()).await)
+                    });
+                }
             }
         });
-        let (sender, result) = oneshot::channel();
-        let approval = Arc::default();
-        let asked = (scenario.weather == Weather::Restricted).then(|| Arc::clone(&approval));
-        if let Some(running) = migration.clone() {
-            runtime
-                .spawn(async move { sender.send(execute(&running, command.action, asked.as_deref()).await) });
-        }
         let (obstacle, planned, exit, strike, is_paused, held, delays) = Default::default();
         let (status, phase, runtime) =
             (migration.as_deref().map(Migration::status), Phase::Checking, Some(runtime));
@@ -138,7 +145,11 @@ impl Process {
     }
 
     pub(crate) const fn is_running_command(&self) -> bool {
-        self.is_running() && self.gateway.is_none()
+        self.is_running() && self.migration.is_some()
+    }
+
+    pub(crate) const fn is_gateway(&self) -> bool {
+        matches!(self.command.action, Action::Gateway(_))
     }
 
     pub(crate) fn confirm(&self) {
@@ -153,6 +164,13 @@ impl Process {
     pub(crate) fn undisturbed_for(&self) -> Ms {
         let since = self.delays.iter().map(|delay| delay.end).max().unwrap_or(self.started);
         if self.is_running() { now() - since } else { 0 }
+    }
+
+    /// Returns true if a fault has held it up or ended it in this time.
+    pub(crate) fn was_disturbed(&self, time: &Range<Ms>) -> bool {
+        let is_meant = |delay: &Range<Ms>| delay.start <= time.end && time.start <= delay.end;
+        let absence = self.clock..if self.is_paused { now() } else { self.clock + RESTART_MAX };
+        self.delays.iter().any(is_meant) || !self.is_running() && is_meant(&absence)
     }
 
     /// Runs until it writes a request, or until this time.
@@ -197,6 +215,13 @@ impl Process {
     }
 }
 
+async fn serve(number: usize, started: Arc<OnceLock<Gateway>>, exit: oneshot::Sender<Exit>) {
+    match gateways::start(number).await {
+        Ok(gateway) => _ = started.set(gateway),
+        Err(error) => _ = exit.send(Exit::Failure(error)),
+    }
+}
+
 async fn execute(migration: &Migration, action: Action, approval: Option<&OnceLock<Vec<String>>>) -> Exit {
     let result = match action {
         Action::Run => {
@@ -236,8 +261,4 @@ fn config(scenario: &Scenario, command: Command) -> MigrationConfig {
         (config.live, config.quiet) = (Some(LiveOptions::default()), None);
     }
     config
-}
-
-fn duration(time: Ms) -> Duration {
-    Duration::from_millis(time.try_into().unwrap())
 }

@@ -47,11 +47,24 @@ pub(crate) enum Weather {
     Restricted,
     /// A gateway is suspended with a write of a client, until the other one has switched.
     Stranding,
+    /// Brokers are slow to store the last writes before a switch, and refuse some.
+    Lagging,
+    /// A command is killed or suspended just before the promotion, so that the gateways end its attempt.
+    Desertion,
 }
+
+/// The seeds with gateways take these in turn, so that even a few have all.
+const LIVE: [Weather; 13] = {
+    use Weather::{Desertion, Failures, Fair, Lagging, Overtaking, Signals, Storm, Stranding};
+    [
+        Fair, Lagging, Desertion, Stranding, Failures, Storm, Signals, Overtaking, Lagging, Failures, Storm,
+        Signals, Storm,
+    ]
+};
 
 impl Scenario {
     pub(crate) fn new(seed: u64, random: &mut Random) -> Self {
-        use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm, Stranding};
+        use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
         let weather = pick(
             random,
             &[
@@ -61,8 +74,7 @@ impl Scenario {
         );
         let is_live = seed >= LIVE_FROM;
         let weather = match weather {
-            Steady if is_live => Fair,
-            Intrusion if is_live => Stranding,
+            _ if is_live => LIVE[usize::try_from(seed).unwrap() % LIVE.len()],
             _ if (RESTRICTED_FROM..LIVE_FROM).contains(&seed) => Weather::Restricted,
             _ => weather,
         };

@@ -29,6 +29,8 @@ struct Socket {
     received: BytesMut,
     reader: Option<Waker>,
     is_closed: bool,
+    /// True once its process has closed it.
+    is_dropped: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,9 @@ pub(crate) struct Connection {
     pub(crate) side: Side,
     pub(crate) node: i32,
 }
+
+/// The writing half, whose end the broker notices.
+struct Writer(Connection);
 
 /// The requests of one write. No fault separates them.
 pub(crate) struct Packet {
@@ -49,17 +54,17 @@ pub(crate) fn install() {
         let (host, port) = address.split_once(':').unwrap();
         let side = Side::ALL.into_iter().find(|side| side.host() == host).unwrap();
         let connection = dial(side, port.parse::<i32>().unwrap() - FIRST_PORT)?;
-        Ok((Box::new(connection), Box::new(connection)))
+        Ok((Box::new(connection), Box::new(Writer(connection))))
     });
 }
 
-pub(crate) fn dial(side: Side, node: i32) -> io::Result<Connection> {
+fn dial(side: Side, node: i32) -> io::Result<Connection> {
     if is_down(side) {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
-    let (sending, received, reader, is_closed) = Default::default();
+    let (sending, received, reader, is_closed, is_dropped) = Default::default();
     let id = SOCKETS.with_borrow_mut(|sockets| {
-        sockets.all.push(Socket { side, sending, received, reader, is_closed });
+        sockets.all.push(Socket { side, sending, received, reader, is_closed, is_dropped });
         sockets.all.len() - 1
     });
     Ok(Connection { id, side, node })
@@ -108,6 +113,10 @@ impl Connection {
         self.with(|socket| socket.is_closed)
     }
 
+    pub(crate) fn is_dropped(self) -> bool {
+        self.with(|socket| socket.is_dropped)
+    }
+
     pub(crate) fn deliver(self, response: &Bytes) {
         self.with(|socket| {
             if !socket.is_closed {
@@ -141,17 +150,23 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.0.with(|socket| socket.is_dropped = true);
+    }
+}
+
+impl AsyncWrite for Writer {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if self.is_closed() {
+        if self.0.is_closed() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         SOCKETS.with_borrow_mut(|sockets| {
-            let sending = &mut sockets.all[self.id].sending;
+            let sending = &mut sockets.all[self.0.id].sending;
             sending.extend_from_slice(bytes);
             let calls: Vec<Call> = std::iter::from_fn(|| next_call(sending)).collect();
             if !calls.is_empty() {
-                sockets.written.push(Packet { connection: *self, calls });
+                sockets.written.push(Packet { connection: self.0, calls });
                 sockets.scheduler.take().into_iter().for_each(Waker::wake);
             }
         });

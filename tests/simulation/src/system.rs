@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_uint};
+use std::time::Duration;
 
 use rustix::time::{ClockId, Timespec};
 use verbatim_sim::Random;
@@ -23,6 +24,10 @@ thread_local! {
 pub(crate) fn simulate(seed: u64) {
     RANDOM.set(Random::new(!seed));
     set_now(0);
+}
+
+pub(crate) fn duration(time: Ms) -> Duration {
+    Duration::from_millis(time.try_into().unwrap())
 }
 
 pub(crate) fn set_now(now: Ms) {

@@ -93,14 +93,14 @@ impl World {
     pub(crate) fn start(&mut self, command: Command) -> usize {
         let id = self.processes.len();
         self.journal.note(format_args!("p{id} starts {command:?}"));
-        self.processes.push(Process::start(&self.scenario, command));
+        self.processes.push(Process::start(&self.scenario, command, &mut self.random));
         id
     }
 
     pub(crate) fn end(&mut self, id: usize, exit: Exit) {
         let action = self.processes[id].command.action;
         self.journal.note(format_args!("p{id} ends: {exit:?}"));
-        if self.processes[id].gateway.is_none() {
+        if !self.processes[id].is_gateway() {
             self.journal.count(format!("{action:?}: {}", format!("{exit:?}").split('(').next().unwrap()));
         }
         self.processes[id].end(exit);
@@ -161,7 +161,7 @@ impl World {
             Event::Tick => {
                 self.schedule(now() + TICK, Event::Tick);
                 if self.scenario.is_live {
-                    self.run_clients();
+                    self.watch_clients();
                 } else {
                     self.run_applications();
                 }

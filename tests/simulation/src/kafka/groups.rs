@@ -12,6 +12,7 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::protocol::StrBytes;
 
 use super::{Change, Cluster, Context, Group, code, message, require, text};
+use crate::applications::GROUP;
 
 /// The first version of DescribeGroups in which an unknown group is an error.
 const NOT_FOUND_FROM: i16 = 6;
@@ -57,6 +58,13 @@ impl Cluster {
         let synced = self
             .group(context, &request.group_id, ErrorCode::UnknownMemberId)
             .and_then(|group| group.sync(request));
+        if context.role.is_none()
+            && **request.group_id == *GROUP
+            && synced.is_ok()
+            && !request.assignments.is_empty()
+        {
+            self.changes.extend(self.groups[GROUP].shares().map(Change::Rebuilt));
+        }
         synced.unwrap_or_else(|error| Some(message!(SyncGroupResponse { error_code: error.number() })))
     }
 
@@ -141,7 +149,7 @@ fn describe(group: &Group) -> DescribedGroup {
     let members = group.members.iter().map(|one| {
         message!(DescribedGroupMember {
             member_id: one.id.clone(),
-            member_metadata: one.metadata.clone(),
+            member_metadata: one.metadata(&group.protocol).unwrap_or_default(),
             member_assignment: one.assignment.clone()
         })
     });

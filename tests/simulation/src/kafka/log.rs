@@ -237,7 +237,7 @@ impl Producer {
     }
 }
 
-pub(super) fn records(batch: &[u8]) -> Vec<Record> {
+pub(crate) fn records(batch: &[u8]) -> Vec<Record> {
     let Some(header) = Header::read(batch).filter(|header| !header.attributes.is_control()) else {
         return Vec::new();
     };

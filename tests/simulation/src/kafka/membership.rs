@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use verbatim_protocol::messages::join_group_response::JoinGroupResponseMember;
 use verbatim_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse};
 use verbatim_protocol::protocol::StrBytes;
 
+use super::clients::Share;
 use super::offsets::Committed;
-use super::{Partition, message, require, text};
+use super::{Partition, message, require};
 use crate::system::{Ms, now};
 
 #[derive(Default)]
@@ -40,7 +42,8 @@ enum State {
 #[derive(Default)]
 pub(super) struct Member {
     pub(super) id: StrBytes,
-    pub(super) metadata: Bytes,
+    /// Its assignors, each with the subscription.
+    protocols: Vec<JoinGroupRequestProtocol>,
     pub(super) assignment: Bytes,
     session_timeout: Ms,
     rebalance_timeout: Ms,
@@ -48,24 +51,32 @@ pub(super) struct Member {
     is_joining: bool,
 }
 
-impl Group {
-    /// Adds members whose subscriptions and assignments are their ids.
-    pub(crate) fn populate(&mut self, ids: &[&'static str], generation: i32, session_timeout: Ms) {
-        (self.protocol, self.generation) = ("range".into(), generation);
-        self.members.extend(ids.iter().map(|&id| Member {
-            id: text(id),
-            metadata: id.into(),
-            assignment: id.into(),
-            session_timeout,
-            ..Member::default()
-        }));
+impl Member {
+    pub(super) fn metadata(&self, protocol: &str) -> Option<Bytes> {
+        Some(self.protocols.iter().find(|one| *one.name == *protocol)?.metadata.clone())
     }
 
-    pub(crate) fn assignments(&self) -> BTreeMap<String, String> {
-        self.members
-            .iter()
-            .map(|one| (one.id.to_string(), String::from_utf8_lossy(&one.assignment).into_owned()))
-            .collect()
+    fn share(&self, protocol: &str) -> Share {
+        (self.metadata(protocol).unwrap_or_default(), self.assignment.clone())
+    }
+}
+
+impl Group {
+    /// Returns the members in the order of their clients, unless there are none, or they rebalance.
+    pub(crate) fn shares(&self) -> Option<Vec<Share>> {
+        let mut shares = Vec::from_iter(self.members.iter().map(|one| one.share(&self.protocol)));
+        shares.sort();
+        (self.state() == "Stable").then_some(shares)
+    }
+
+    /// Returns the member that may commit. Anyone may without a generation, if the group is empty.
+    pub(super) fn committer(&mut self, id: &StrBytes, generation: i32) -> Result<Option<Share>, ErrorCode> {
+        if generation < 0 && self.is_empty() {
+            return Ok(None);
+        }
+        let (state, protocol) = (self.state, self.protocol.clone());
+        let share = self.current(id, generation)?.share(&protocol);
+        require(state != State::Completing, ErrorCode::RebalanceInProgress).map(|()| Some(share))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -82,19 +93,20 @@ impl Group {
     }
 
     pub(super) fn join(&mut self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-        let (id, protocol) = (&request.member_id, &request.protocols[0]);
+        let (id, protocols) = (&request.member_id, &request.protocols);
+        require(protocols.iter().any(|one| self.supports(&one.name)), ErrorCode::InconsistentGroupProtocol)?;
         self.members.extend(
             self.pending.extract_if(.., |one| one == id).map(|id| Member { id, ..Member::default() }),
         );
-        (self.protocol_type, self.protocol) = (request.protocol_type.clone(), protocol.name.clone());
+        self.protocol_type = request.protocol_type.clone();
         let rebalances = match self.state {
             State::Stable => self.members.first().is_some_and(|leader| leader.id == *id),
             State::Preparing { .. } => true,
             State::Completing => false,
         };
         let member = self.member(id)?;
-        if rebalances || member.metadata != protocol.metadata {
-            (member.metadata, member.is_joining) = (protocol.metadata.clone(), true);
+        if rebalances || member.protocols != *protocols {
+            (member.protocols, member.is_joining) = (protocols.clone(), true);
             member.session_timeout = request.session_timeout_ms.into();
             member.rebalance_timeout = request.rebalance_timeout_ms.into();
             self.rebalance();
@@ -110,7 +122,10 @@ impl Group {
         let leader = &self.members[0].id;
         let members = self.members.iter().filter(|_| leader == id);
         let members = members.map(|one| {
-            message!(JoinGroupResponseMember { member_id: one.id.clone(), metadata: one.metadata.clone() })
+            message!(JoinGroupResponseMember {
+                member_id: one.id.clone(),
+                metadata: one.metadata(&self.protocol).unwrap_or_default()
+            })
         });
         Ok(Some(message!(JoinGroupResponse {
             generation_id: self.generation,
@@ -144,10 +159,20 @@ impl Group {
     }
 
     pub(super) fn heartbeat(&mut self, id: &StrBytes, generation: i32) -> Result<(), ErrorCode> {
-        self.member(id)?;
-        require(generation == self.generation, ErrorCode::IllegalGeneration)?;
-        self.member(id)?.seen = now();
+        self.current(id, generation)?;
         require(!matches!(self.state, State::Preparing { .. }), ErrorCode::RebalanceInProgress)
+    }
+
+    /// Returns a member of the present generation, and renews its session.
+    fn current(&mut self, id: &StrBytes, generation: i32) -> Result<&mut Member, ErrorCode> {
+        let (is_current, member) = (generation == self.generation, self.member(id)?);
+        require(is_current, ErrorCode::IllegalGeneration)?;
+        member.seen = now();
+        Ok(member)
+    }
+
+    fn supports(&self, protocol: &str) -> bool {
+        self.members.iter().all(|member| member.metadata(protocol).is_some())
     }
 
     pub(super) fn expire(&mut self) {
@@ -166,6 +191,12 @@ impl Group {
     fn rebalance(&mut self) {
         if self.members.iter().all(|member| member.is_joining) {
             (self.generation, self.state) = (self.generation + 1, State::Completing);
+            // The members of the simulation never differ in their order of the assignors that all have.
+            let preferred = self
+                .members
+                .first()
+                .and_then(|leader| leader.protocols.iter().find(|one| self.supports(&one.name)));
+            self.protocol = preferred.map_or(self.protocol.clone(), |one| one.name.clone());
             self.members.iter_mut().for_each(|member| (member.is_joining, member.seen) = (false, now()));
         } else if !matches!(self.state, State::Preparing { .. }) {
             let timeout = self.members.iter().map(|member| member.rebalance_timeout).max().unwrap();

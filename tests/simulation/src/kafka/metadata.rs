@@ -16,7 +16,7 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, DESCRIBE_TRANSACTIONS, END_TXN};
 use verbatim_protocol::{ApiKey, ErrorCode, response};
 
-use super::wire::TRANSACTIONS_VERSION;
+use super::transactions::RAISING_END;
 use super::{Cluster, FIRST_PORT, Operation, message, text};
 
 /// The bits of all operations.
@@ -41,8 +41,8 @@ impl Cluster {
         }
         response.api_keys.push(message!(ApiVersion { api_key: DESCRIBE_TRANSACTIONS }));
         response.api_keys.extend(
-            [ADD_PARTITIONS_TO_TXN, END_TXN]
-                .map(|key| message!(ApiVersion { api_key: key, max_version: TRANSACTIONS_VERSION })),
+            [(ADD_PARTITIONS_TO_TXN, 3), (END_TXN, RAISING_END)]
+                .map(|(key, max)| message!(ApiVersion { api_key: key, max_version: max })),
         );
         response
     }

@@ -17,6 +17,7 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
+use super::clients::Effect;
 use super::{Change, Cluster, Context, Operation, Partition, code, message, require, text};
 
 pub(super) struct Committed {
@@ -48,9 +49,14 @@ impl Cluster {
             self.permitted_log(Operation::Read, &partition.topic, partition.index)?;
             self.check_coordinator(context)?;
             let group = self.groups.entry(id.to_owned()).or_default();
-            require(group.is_empty(), ErrorCode::UnknownMemberId)?;
-            self.changes.push(Change::Other(format!("commits {} of {partition} for {id}", committed.offset)));
-            Ok(group.offsets.insert(partition, committed))
+            let member = group.committer(&request.member_id, request.generation_id_or_member_epoch)?;
+            let offset = committed.offset;
+            let before = group.offsets.insert(partition.clone(), committed).map(|before| before.offset);
+            self.changes.push(match context.role {
+                Some(role) => Change::Client(role, Effect::Commit { partition, offset, before, member }),
+                None => Change::Other(format!("commits {offset} of {partition} for {id}")),
+            });
+            Ok(())
         };
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|one| {
@@ -70,7 +76,7 @@ impl Cluster {
         message!(OffsetCommitResponse { topics: topics.collect() })
     }
 
-    /// Returns all offsets of the groups, as Verbatim always requests.
+    /// Returns all offsets of the groups, as Verbatim and the clients always request.
     pub(super) fn offset_fetch(&self, context: Context, request: &OffsetFetchRequest) -> OffsetFetchResponse {
         let error = code(&self.check_coordinator(context));
         // Both forms of the response have the same fields in different types.

@@ -1,5 +1,6 @@
 //! The requests that change a log.
 
+use verbatim_batch::Header;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -13,8 +14,10 @@ use verbatim_protocol::messages::{
     WriteTxnMarkersResponse,
 };
 
-use super::log::{Author, Marker};
+use super::clients::Effect;
+use super::log::{self, Author, Marker};
 use super::{Change, Cluster, Context, Operation, Partition, Restriction, code, message, require};
+use crate::applications::APPLICATION;
 use crate::system::START;
 
 impl Cluster {
@@ -22,11 +25,12 @@ impl Cluster {
         let topics = request.topic_data.iter().map(|topic| {
             let partitions = topic.partition_data.iter().map(|one| {
                 let result = self.resolve(&topic.name, topic.topic_id).and_then(|topic| {
-                    self.append(
-                        context,
-                        Partition { topic, index: one.index },
-                        one.records.as_deref().unwrap_or_default(),
-                    )
+                    let (partition, batch) =
+                        (Partition { topic, index: one.index }, one.records.as_deref().unwrap_or_default());
+                    match context.role {
+                        Some(_) => self.append_for_client(context, partition, batch),
+                        None => self.append(context, partition, batch),
+                    }
                 });
                 message!(PartitionProduceResponse {
                     index: one.index,
@@ -59,6 +63,40 @@ impl Cluster {
             self.changes.push(Change::Records { partition, records });
         }
         Ok(offset)
+    }
+
+    fn append_for_client(
+        &mut self,
+        context: Context,
+        partition: Partition,
+        batch: &[u8],
+    ) -> Result<i64, ErrorCode> {
+        let values = Vec::from_iter(log::records(batch).into_iter().filter_map(|record| record.value));
+        let end = self.log(&partition.topic, partition.index)?.end;
+        let result = self.admit(context, &partition, &Header::read(batch).unwrap()).and_then(|()| {
+            self.log(&partition.topic, partition.index)?.append(batch.to_vec(), Author::Application)
+        });
+        match result {
+            Ok(offset) if offset < end => {}
+            Ok(offset) => self.note_effect(
+                context,
+                Effect::Other(format!("appends {values:?} to {partition} at {offset}")),
+            ),
+            Err(_) => self.note_effect(context, Effect::RefusedWrite { values }),
+        }
+        result
+    }
+
+    fn admit(&mut self, context: Context, partition: &Partition, header: &Header) -> Result<(), ErrorCode> {
+        require(
+            self.allows(APPLICATION, Operation::Write, &partition.topic),
+            ErrorCode::TopicAuthorizationFailed,
+        )?;
+        self.log(&partition.topic, partition.index)?.led(context.node, -1)?;
+        if header.attributes.is_transactional() {
+            self.verify(context, partition, (header.producer_id, header.producer_epoch))?;
+        }
+        require(!self.refuses_writes, ErrorCode::NotEnoughReplicas)
     }
 
     pub(super) fn write_txn_markers(

@@ -12,22 +12,28 @@ use verbatim_protocol::messages::{
     DescribeTransactionsResponse, EndTxnRequest, EndTxnResponse, InitProducerIdRequest,
     InitProducerIdResponse,
 };
-use verbatim_switch::Identity;
 
-use super::clients::TRANSACTIONAL_ID;
+use super::acls::MIGRATION;
+use super::clients::{Effect, TRANSACTIONAL_ID};
 use super::log::{Author, Marker};
 use super::{Cluster, Context, Operation, Partition, Restriction, code, message, require};
+use crate::applications::APPLICATION;
 use crate::system::{Ms, now};
 
 /// The time in which the coordinator completes a transaction.
 const COMPLETION: Ms = 20;
 const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
+/// The first versions of `transaction.version` 2, in which Produce adds its partitions, and EndTxn raises the epoch.
+pub(crate) const ADDING_PRODUCE: i16 = 12;
+pub(crate) const RAISING_END: i16 = 5;
 
 /// The state of a transactional id.
 #[derive(Default)]
 pub(super) struct Transactor {
     producer: i64,
     epoch: i16,
+    /// The previous epoch, if its own producer has raised it.
+    last_epoch: Option<i16>,
     timeout: Ms,
     begun: Option<Ms>,
     /// The result of the last transaction of a client in this epoch.
@@ -38,6 +44,12 @@ pub(super) struct Transactor {
 }
 
 impl Transactor {
+    /// Returns true if the partition is new to the transaction.
+    fn add(&mut self, partition: Partition) -> bool {
+        self.begun.get_or_insert(now());
+        self.partitions.insert(partition)
+    }
+
     const fn state(&self) -> &'static str {
         match self.has_committed {
             _ if self.begun.is_some() => "Ongoing",
@@ -63,17 +75,36 @@ impl Cluster {
         if let Err(error) = allowed.and(self.check_coordinator(context)) {
             return message!(InitProducerIdResponse { error_code: error.number() });
         }
-        let Identity { id, epoch } =
-            self.init_transactor(id, producer, request.transaction_timeout_ms.into());
-        message!(InitProducerIdResponse { producer_id: id.into(), producer_epoch: epoch })
+        match self.raise_epoch(context, id, producer, request) {
+            Ok((id, epoch)) => {
+                message!(InitProducerIdResponse { producer_id: id.into(), producer_epoch: epoch })
+            }
+            Err(error) => message!(InitProducerIdResponse { error_code: error.number() }),
+        }
     }
 
-    pub(super) fn init_transactor(&mut self, id: &str, producer: i64, timeout: Ms) -> Identity {
-        let new = Transactor { producer, epoch: -1, timeout, ..Transactor::default() };
-        self.transactors.entry(id.to_owned()).or_insert(new).has_committed = None;
-        self.fence_transactor(id);
-        let Transactor { producer, epoch, .. } = self.transactors[id];
-        Identity { id: producer, epoch }
+    /// A producer that names its identity must be the latest one, and may repeat the request (KIP-360).
+    fn raise_epoch(
+        &mut self,
+        context: Context,
+        id: &str,
+        unused: i64,
+        request: &InitProducerIdRequest,
+    ) -> Result<(i64, i16), ErrorCode> {
+        let timeout = request.transaction_timeout_ms.into();
+        let new = Transactor { producer: unused, epoch: -1, timeout, ..Transactor::default() };
+        let transactor = self.transactors.entry(id.to_owned()).or_insert(new);
+        let own = Some(request.producer_epoch).filter(|epoch| *epoch >= 0 && transactor.epoch >= 0);
+        let is_retry = own.is_some() && own == transactor.last_epoch;
+        let is_latest =
+            |epoch| request.producer_id.0 == transactor.producer && (is_retry || epoch == transactor.epoch);
+        require(own.is_none_or(is_latest), ErrorCode::InvalidProducerEpoch)?;
+        (transactor.last_epoch, transactor.has_committed) = (own, None);
+        if !is_retry {
+            self.fence_transactor(id);
+            self.note_effect(context, Effect::Other("raises the epoch".to_owned()));
+        }
+        Ok((self.transactors[id].producer, self.transactors[id].epoch))
     }
 
     pub(super) fn describe_transactions(
@@ -97,32 +128,21 @@ impl Cluster {
         message!(DescribeTransactionsResponse { transaction_states: states.collect() })
     }
 
-    pub(super) fn add_for_client(
+    /// Checks that a partition belongs to the transaction of a client's batch. Later versions of Produce add it.
+    pub(super) fn verify(
         &mut self,
-        producer: Identity,
+        context: Context,
         partition: &Partition,
+        producer: (i64, i16),
     ) -> Result<(), ErrorCode> {
-        let transactor = self.client(producer)?;
-        transactor.begun.get_or_insert(now());
-        transactor.partitions.insert(partition.clone());
+        let transactor = self.transactor(TRANSACTIONAL_ID, producer)?;
+        if transactor.partitions.contains(partition) {
+            return Ok(());
+        }
+        require(context.version >= ADDING_PRODUCE, ErrorCode::InvalidTxnState)?;
+        transactor.add(partition.clone());
+        self.note_effect(context, Effect::Other("adds a partition".to_owned()));
         Ok(())
-    }
-
-    pub(super) fn end_for_client(&mut self, producer: Identity, commits: bool) -> Result<(), ErrorCode> {
-        let transactor = self.client(producer)?;
-        require(
-            transactor.begun.is_some() || transactor.has_committed == Some(commits),
-            ErrorCode::InvalidTxnState,
-        )?;
-        transactor.has_committed = Some(commits);
-        self.end_transaction(TRANSACTIONAL_ID, commits);
-        Ok(())
-    }
-
-    fn client(&mut self, producer: Identity) -> Result<&mut Transactor, ErrorCode> {
-        let known = self.transactors.get_mut(TRANSACTIONAL_ID).filter(|one| one.producer == producer.id);
-        let transactor = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        require(transactor.epoch == producer.epoch, ErrorCode::InvalidProducerEpoch).map(|()| transactor)
     }
 
     pub(super) fn add_partitions_to_txn(
@@ -131,16 +151,16 @@ impl Cluster {
         request: &AddPartitionsToTxnRequest,
     ) -> AddPartitionsToTxnResponse {
         let mut add = |topic: &str, index| {
-            self.permitted_log(Operation::Write, topic, index)?;
-            let transactor = self.transactor(
-                context,
-                &request.v3_and_below_transactional_id,
-                request.v3_and_below_producer_epoch,
-            )?;
-            transactor.begun.get_or_insert(now());
-            let (producer, epoch) = (transactor.producer, transactor.epoch);
-            if transactor.partitions.insert(Partition::new(topic, index)) && self.has(Restriction::TwoOffsets)
-            {
+            let principal = if context.role.is_some() { APPLICATION } else { MIGRATION };
+            require(self.allows(principal, Operation::Write, topic), ErrorCode::TopicAuthorizationFailed)?;
+            self.log(topic, index)?;
+            self.check_coordinator(context)?;
+            let (producer, epoch) = (request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
+            let is_new = self
+                .transactor(&request.v3_and_below_transactional_id, (producer, epoch))?
+                .add(Partition::new(topic, index));
+            self.note_effect(context, Effect::Other("adds a partition".to_owned()));
+            if is_new && self.has(Restriction::TwoOffsets) {
                 self.mark(
                     Partition::new(topic, index),
                     Marker { producer, epoch, coordinator_epoch: 0, commits: false },
@@ -164,11 +184,33 @@ impl Cluster {
     }
 
     pub(super) fn end_txn(&mut self, context: Context, request: &EndTxnRequest) -> EndTxnResponse {
-        let error = code(&self.transactor(context, &request.transactional_id, request.producer_epoch));
-        if error == 0 {
-            self.end_transaction(&request.transactional_id, request.committed);
+        match self.check_coordinator(context).and_then(|()| self.end(context, request)) {
+            Ok(epoch) if context.version >= RAISING_END => {
+                message!(EndTxnResponse { producer_id: request.producer_id, producer_epoch: epoch })
+            }
+            result => message!(EndTxnResponse { error_code: code(&result) }),
         }
-        message!(EndTxnResponse { error_code: error })
+    }
+
+    /// Returns the epoch with which the producer goes on.
+    fn end(&mut self, context: Context, request: &EndTxnRequest) -> Result<i16, ErrorCode> {
+        let (id, commits, raises) =
+            (request.transactional_id.as_str(), request.committed, context.version >= RAISING_END);
+        let (producer, next) = (request.producer_id.0, request.producer_epoch + i16::from(raises));
+        if let Ok(Transactor { begun: None, has_committed: Some(last), .. }) =
+            self.transactor(id, (producer, next))
+        {
+            return require(*last == commits, ErrorCode::InvalidTxnState).map(|()| next);
+        }
+        let transactor = self.transactor(id, (producer, request.producer_epoch))?;
+        if context.role.is_some() {
+            require(transactor.begun.is_some() || raises && !commits, ErrorCode::InvalidTxnState)?;
+            transactor.last_epoch = raises.then_some(transactor.epoch).or(transactor.last_epoch);
+            (transactor.epoch, transactor.has_committed) = (next, Some(commits));
+        }
+        self.end_transaction(id, commits);
+        self.note_effect(context, Effect::Other(if commits { "commits" } else { "aborts" }.to_owned()));
+        Ok(next)
     }
 
     pub(super) fn expire_transactions(&mut self) {
@@ -194,9 +236,9 @@ impl Cluster {
         self.transactors.values().any(|one| one.begun.is_some())
     }
 
-    fn transactor(&mut self, context: Context, id: &str, epoch: i16) -> Result<&mut Transactor, ErrorCode> {
-        self.check_coordinator(context)?;
-        let transactor = self.transactors.get_mut(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+    fn transactor(&mut self, id: &str, (producer, epoch): (i64, i16)) -> Result<&mut Transactor, ErrorCode> {
+        let known = self.transactors.get_mut(id).filter(|one| one.producer == producer);
+        let transactor = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         require(transactor.epoch == epoch, ErrorCode::InvalidProducerEpoch)?;
         Ok(transactor)
     }

@@ -10,17 +10,17 @@ use verbatim_protocol::shape::Limits;
 use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, DESCRIBE_TRANSACTIONS, END_TXN};
 use verbatim_protocol::{ApiKey, ErrorCode, Request, Response, request, response};
 
-use super::{Cluster, Context, clients, log};
+use super::clients::Role;
+use super::{Cluster, Context, log};
 use crate::system::{Ms, now};
-
-/// The version of AddPartitionsToTxn and EndTxn, which [`Request`] lacks.
-pub(super) const TRANSACTIONS_VERSION: i16 = 3;
 
 /// A request on its way to its response.
 pub(crate) struct Call {
     body: Body,
     version: i16,
-    correlation_id: i32,
+    pub(crate) correlation_id: i32,
+    /// The client for which a gateway has forwarded it.
+    pub(crate) role: Option<Role>,
     begun: Option<Ms>,
 }
 
@@ -29,16 +29,15 @@ enum Body {
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
     EndTxn(EndTxnRequest),
     DescribeTransactions(DescribeTransactionsRequest),
-    Client(clients::Request),
 }
 
 impl Call {
     pub(crate) fn decode(frame: &Bytes) -> Self {
-        let (version, correlation_id, body) = match request::decode(frame, Limits::REQUEST) {
+        let (version, correlation_id, client_id, body) = match request::decode(frame, Limits::REQUEST) {
             Ok(request::Decoded { head, request }) => {
-                (head.version, head.correlation_id, Body::Listed(request.into()))
+                (head.version, head.correlation_id, head.client_id, Body::Listed(request.into()))
             }
-            Err(_) if frame.starts_with(b"{") => (0, 0, Body::Client(serde_json::from_slice(frame).unwrap())),
+
             Err(error) => {
                 let rest = &mut frame.clone();
                 let header = RequestHeader::decode(rest, 2).unwrap();
@@ -53,10 +52,10 @@ impl Call {
                     }
                     _ => panic!("{error}"),
                 };
-                (version, header.correlation_id, body)
+                (version, header.correlation_id, header.client_id, body)
             }
         };
-        Self { body, version, correlation_id, begun: None }
+        Self { body, version, correlation_id, role: client_id.and_then(|id| Role::named(&id)), begun: None }
     }
 
     fn name(&self) -> &'static str {
@@ -65,23 +64,31 @@ impl Call {
             Body::AddPartitionsToTxn(_) => "AddPartitionsToTxn",
             Body::EndTxn(_) => "EndTxn",
             Body::DescribeTransactions(_) => "DescribeTransactions",
-            Body::Client(clients::Request {
-                role: clients::Role::Idempotent,
-                body: clients::Body::Write { .. },
-                ..
-            }) => "IdempotentWrite",
-            Body::Client(_) => "Client",
         }
     }
 
-    /// Returns its name, except for writes to Verbatim's topics, which are `Route`, `Proposal` or `State`.
+    /// Returns its name, except for writes to Verbatim's topics, which are `Route`, `Proposal` or `State`, and for clients.
     pub(crate) fn kind(&self) -> &'static str {
+        match self.role {
+            Some(Role::Idempotent) if self.is_client_write() => return "IdempotentWrite",
+            Some(_) => return "Client",
+            None => {}
+        }
         match self.keys() {
             keys if keys.iter().any(|key| key.starts_with("switch/route/")) => "Route",
             keys if keys.iter().any(|key| key.ends_with("/claim")) => "Proposal",
             keys if keys.iter().any(|key| key.contains('/')) => "State",
             _ => self.name(),
         }
+    }
+
+    pub(crate) fn is_client_write(&self) -> bool {
+        self.role.is_some() && self.name() == "Produce"
+    }
+
+    /// Returns true if nothing but the order of its arrival protects the requests that its client has sent later.
+    pub(crate) fn is_ordered(&self) -> bool {
+        ["InitProducerId", "AddPartitionsToTxn", "EndTxn", "OffsetCommit", "JoinGroup"].contains(&self.name())
     }
 
     /// Returns the keys of the records that it writes.
@@ -121,6 +128,7 @@ impl Call {
 impl std::fmt::Display for Call {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str(self.name())?;
+        self.role.iter().try_for_each(|role| write!(out, " {} of {role:?}", self.correlation_id))?;
         let Body::Listed(request) = &self.body else { return Ok(()) };
         match &**request {
             Request::Produce(_) => self.keys().iter().try_for_each(|key| write!(out, " {key}")),
@@ -138,7 +146,12 @@ impl std::fmt::Display for Call {
 impl Cluster {
     /// Returns the frame of the response, or `None` if the request waits and must be handled again.
     pub(crate) fn handle(&mut self, node: i32, call: &mut Call) -> Option<Bytes> {
-        let context = Context { node, version: call.version, waited: call.begun.map(|begun| now() - begun) };
+        let context = Context {
+            node,
+            version: call.version,
+            role: call.role,
+            waited: call.begun.map(|begun| now() - begun),
+        };
         call.begun.get_or_insert(now());
         Some(match &call.body {
             Body::Listed(request) => {
@@ -147,7 +160,6 @@ impl Cluster {
             Body::AddPartitionsToTxn(request) => frame(call, &self.add_partitions_to_txn(context, request)),
             Body::EndTxn(request) => frame(call, &self.end_txn(context, request)),
             Body::DescribeTransactions(request) => frame(call, &self.describe_transactions(context, request)),
-            Body::Client(request) => serde_json::to_vec(&self.serve_client(request)).unwrap().into(),
         })
     }
 

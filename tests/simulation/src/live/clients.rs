@@ -1,145 +1,203 @@
-//! The clients of the gateways. Each sends one request at a time, and repeats it at either gateway until it has a response.
+//! The clients of the gateways. They speak Kafka's protocol, and react to errors as Java's clients do.
+
+mod connections;
+mod consumer;
+mod producer;
+mod transactions;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use verbatim_switch::{Identity, Stage};
+use tokio::time::sleep;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::error::describe;
+use verbatim_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use verbatim_protocol::protocol::Request;
+use verbatim_sim::Random;
 
-use super::{GENERATION, MEMBERS};
-use crate::kafka::clients::{Body, Request, Response, Role};
-use crate::kafka::{Partition, Side};
-use crate::scenario::{Weather, pick, within};
-use crate::system::{Ms, now};
-use crate::world::World;
+use super::board::{Report, board};
+use super::gateways::{BOOTSTRAP_PORT, HOST};
+use crate::applications::{GROUP, TOPICS};
+use crate::kafka::clients::{Role, TRANSACTIONAL_ID};
+use crate::kafka::{Partition, message, text};
+use crate::oracle::Violation;
+use crate::scenario::{Scenario, Weather, pick, within};
+use crate::system::{Ms, duration, now};
+use connections::Connections;
+pub(super) use consumer::has;
 
-/// Longer than a hold.
-const HANG: Ms = 14_000;
-const NO_PRODUCER: Identity = Identity { id: -1, epoch: -1 };
+/// The time for which a producer waits for a suspended gateway, so that it gets its late response.
+const ENDLESS: Ms = 600_000;
+const CONCURRENT_TRANSACTIONS: i16 = 51;
 
-#[derive(Default)]
-pub(super) struct Client {
-    /// The time of its next try.
-    pub(super) due: Ms,
-    pub(super) pending: Option<Request>,
-    connection: Arc<()>,
-    pub(super) producer: Option<Identity>,
-    pub(super) sequences: BTreeMap<Partition, i32>,
-    /// The acknowledged values of its open transaction, and those that consumers must get.
-    open: Vec<(Partition, String)>,
-    pub(super) stored: Vec<(Partition, String)>,
-    commits: usize,
+/// What all kinds of clients have in common.
+struct Client {
+    role: Role,
+    random: Random,
+    connections: Connections,
+    /// The leader of each partition. They are asked for again after an error.
+    leaders: BTreeMap<Partition, Leader>,
+    has_old_leaders: bool,
+    /// The port of its coordinator.
+    coordinator: Option<u16>,
+}
+
+#[derive(Clone, Copy)]
+struct Leader {
+    port: u16,
+    epoch: i32,
+}
+
+/// Starts them in the present runtime.
+pub(crate) fn start(scenario: &Scenario, random: &mut Random) {
+    for role in Role::ALL {
+        let is_patient = role == Role::Idempotent && scenario.weather == Weather::Stranding;
+        let timeout = if is_patient { ENDLESS } else { pick(random, &[4_000, 12_000]) };
+        let client = Client {
+            role,
+            random: random.fork(),
+            connections: Connections::new(role, timeout, random.fork()),
+            leaders: BTreeMap::new(),
+            has_old_leaders: true,
+            coordinator: None,
+        };
+        match role {
+            Role::Idempotent => tokio::spawn(producer::write_idempotently(client)),
+            Role::Transactional if scenario.has_transactions => tokio::spawn(transactions::run(client)),
+            Role::Transactional => continue,
+            Role::Unacknowledged => tokio::spawn(producer::write_without_acks(client)),
+            Role::First | Role::Second | Role::Visitor => tokio::spawn(consumer::run(client)),
+        };
+    }
 }
 
 impl Client {
-    pub(super) const fn is_idle(&self) -> bool {
-        self.pending.is_none() && self.open.is_empty()
+    fn report(&self, report: Report) {
+        board(|board| board.reports.push((self.role, report)));
+    }
+
+    /// Waits before a retry, or reports an error that the application would get.
+    async fn back_off(&mut self, code: i16) {
+        if !is_retriable(code) {
+            self.report(Report::Violation(Violation::ClientError, format!("gets {}", describe(code))));
+        }
+        self.wait_for_retry().await;
+    }
+
+    async fn wait_for_retry(&mut self) {
+        let longest = pick(&mut self.random, &[100, 1_000]);
+        wait(within(&mut self.random, 20..longest)).await;
+    }
+
+    /// Waits up to this time between two activities, and only briefly around a switch.
+    async fn pause(&mut self, longest: Ms) {
+        let end = now() + within(&mut self.random, 0..longest);
+        loop {
+            wait(within(&mut self.random, 1..150)).await;
+            if now() >= end || board(|board| now() < board.hurried_until) {
+                return;
+            }
+        }
+    }
+
+    /// Pauses, and then counts as busy until the next call.
+    async fn rest(&mut self, longest: Ms) {
+        board(|board| board.busy.remove(&self.role));
+        self.pause(longest).await;
+        while board(|board| board.are_resting) {
+            wait(200).await;
+        }
+        board(|board| board.busy.insert(self.role));
+    }
+
+    async fn partitions(&mut self) -> Vec<Partition> {
+        self.find_leaders().await;
+        self.leaders.keys().cloned().collect()
+    }
+
+    async fn leader(&mut self, partition: &Partition) -> Leader {
+        self.find_leaders().await;
+        self.leaders[partition]
+    }
+
+    async fn find_leaders(&mut self) {
+        while self.has_old_leaders {
+            let request = message!(MetadataRequest { topics: None });
+            let Some(response) = self.connections.call(BOOTSTRAP_PORT, 12, &request).await else {
+                self.wait_for_retry().await;
+                continue;
+            };
+            for topic in &response.topics {
+                let name = topic.name.clone().unwrap_or_default();
+                for one in topic.partitions.iter().filter(|_| TOPICS.contains(&name.as_str())) {
+                    let broker =
+                        response.brokers.iter().find(|broker| broker.node_id == one.leader_id).unwrap();
+                    let new = Leader { port: port(&broker.host, broker.port), epoch: one.leader_epoch };
+                    let known = self.leaders.entry(Partition::new(&name, one.partition_index)).or_insert(new);
+                    if new.epoch >= known.epoch {
+                        *known = new;
+                    }
+                }
+            }
+            self.has_old_leaders = false;
+        }
+    }
+
+    async fn find_coordinator(&mut self) -> u16 {
+        let (key, kind) = if self.role == Role::Transactional { (TRANSACTIONAL_ID, 1) } else { (GROUP, 0) };
+        let request = message!(FindCoordinatorRequest { key: text(key), key_type: kind });
+        loop {
+            if let Some(port) = self.coordinator {
+                return port;
+            }
+            match self.connections.call(BOOTSTRAP_PORT, 3, &request).await {
+                Some(found) if found.error_code == 0 => {
+                    self.coordinator = Some(port(&found.host, found.port))
+                }
+                Some(refused) => self.back_off(refused.error_code).await,
+                None => self.wait_for_retry().await,
+            }
+        }
+    }
+
+    /// Repeats a request until the coordinator has answered it without a retriable error.
+    async fn ask_coordinator<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        code: fn(&R::Response) -> i16,
+    ) -> R::Response {
+        loop {
+            let port = self.find_coordinator().await;
+            let response = self.connections.call(port, version, request).await;
+            if let Some(response) = response.filter(|response| !is_retriable(code(response))) {
+                return response;
+            }
+            self.coordinator = None;
+            self.wait_for_retry().await;
+        }
+    }
+
+    /// Reports any error, of which the application would die.
+    async fn expect_success(&mut self, code: i16, request: &str) {
+        if code != 0 {
+            self.report(Report::Violation(
+                Violation::ClientError,
+                format!("gets {} for {request}", describe(code)),
+            ));
+            std::future::pending().await
+        }
     }
 }
 
-impl World {
-    pub(crate) fn run_clients(&mut self) {
-        for id in self.live.gateways {
-            while let Ok((request, response)) =
-                self.processes[id].gateway.as_mut().unwrap().responses.try_recv()
-            {
-                self.journal.note(format_args!("p{id} answers request {} with {response:?}", request.number));
-                self.judge_acknowledgement(&request);
-                let awaited = self.live.clients[&request.role].pending.as_ref().map(|pending| pending.number);
-                // Many responses are lost, so that retries cross a switch.
-                if awaited == Some(request.number) && !self.random.one_in(5) {
-                    self.judge_response(&request, &response);
-                    self.accept(request, response);
-                }
-            }
-            self.judge_hold(id);
-        }
-        for side in Side::ALL.into_iter().filter(|side| self.clusters[*side].has_transactions()) {
-            self.applications.in_transaction[side] = Some(now());
-        }
-        let due = self
-            .live
-            .clients
-            .iter()
-            .filter(|(_, client)| client.due <= now() && !(self.live.are_resting && client.is_idle()));
-        Vec::from_iter(due.map(|(role, _)| *role)).into_iter().for_each(|role| self.try_request(role));
-    }
+fn port(host: &str, port: i32) -> u16 {
+    assert!(host == HOST && port > BOOTSTRAP_PORT.into(), "a client is sent to {host}:{port}");
+    port.try_into().unwrap()
+}
 
-    fn try_request(&mut self, role: Role) {
-        if self.awaits_suspended_gateway(role) {
-            return;
-        }
-        let (new, stage) = (self.next_body(role), self.stage());
-        let client = self.live.clients.get_mut(&role).unwrap();
-        if stage == Stage::Draining && !client.open.is_empty() && std::mem::take(&mut self.live.will_hang) {
-            client.due = now() + HANG;
-            self.journal.note(format_args!("app FAULT HangingTransaction"));
-            return self.journal.count("faults: HangingTransaction".to_owned());
-        }
-        let body = client.pending.take().map_or(new, |pending| pending.body);
-        let request = Request {
-            role,
-            number: self.live.last_request,
-            producer: client.producer.unwrap_or(NO_PRODUCER),
-            body,
-        };
-        (client.pending, client.connection) = (Some(request.clone()), Arc::default());
-        client.due = now() + if client.open.is_empty() { within(&mut self.random, 200..1_500) } else { 200 };
-        let gateway = self.processes[pick(&mut self.random, &self.live.gateways)].gateway.as_ref().unwrap();
-        // A killed gateway receives nothing.
-        _ = gateway.requests.send((request, Arc::downgrade(&client.connection)));
-    }
+fn is_retriable(code: i16) -> bool {
+    code == CONCURRENT_TRANSACTIONS || ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable)
+}
 
-    /// Returns true if a client waits for its first try until the switch. A retry at the source would make that harmless.
-    fn awaits_suspended_gateway(&self, role: Role) -> bool {
-        let mut held = self.processes[self.live.gateways[0]].held.iter().flat_map(|packet| &packet.calls);
-        self.scenario.weather == Weather::Stranding
-            && self.stage() != Stage::Left
-            && role == Role::Idempotent
-            && held.any(|call| call.kind() == "IdempotentWrite")
-    }
-
-    fn next_body(&mut self, role: Role) -> Body {
-        self.live.last_request += 1;
-        let (client, random) = (&self.live.clients[&role], &mut self.random);
-        let (partition, offset) = pick(random, &Vec::from_iter(self.live.ends.clone()));
-        if role == Role::Consumer {
-            let member = MEMBERS[client.commits % MEMBERS.len()].to_owned();
-            Body::Commit { partition, offset, member: Some((member, GENERATION)) }
-        } else if client.open.len() > random.index(2) {
-            Body::End { commits: !random.one_in(4) }
-        } else if client.producer.is_none() || client.open.is_empty() && random.one_in(30) {
-            Body::Init
-        } else {
-            let sequence = client.sequences.get(&partition).copied().unwrap_or(0);
-            Body::Write { partition, sequence, value: format!("{role:?}.{}", self.live.last_request) }
-        }
-    }
-
-    fn accept(&mut self, request: Request, response: Response) {
-        let client = self.live.clients.get_mut(&request.role).unwrap();
-        (client.pending, client.due) = (None, now() + within(&mut self.random, 0..600));
-        match (request.body, response) {
-            (_, Response::Initialized(producer)) => {
-                (client.producer, client.sequences) = (Some(producer), BTreeMap::new())
-            }
-            (Body::Write { partition, sequence, value }, Response::Written { end }) => {
-                client.sequences.insert(partition.clone(), sequence + 1);
-                self.live
-                    .ends
-                    .entry(partition.clone())
-                    .and_modify(|known| *known = end.unwrap_or(0).max(*known));
-                let values =
-                    if request.role == Role::Transactional { &mut client.open } else { &mut client.stored };
-                values.push((partition, value));
-            }
-            (Body::End { commits }, Response::Ended) => {
-                client.stored.extend(client.open.drain(..).filter(|_| commits))
-            }
-            (Body::Commit { partition, offset, .. }, Response::Committed { .. }) => {
-                client.commits += 1;
-                self.live.commits.insert(partition, offset);
-            }
-            _ => {}
-        }
-    }
+async fn wait(time: Ms) {
+    sleep(duration(time)).await;
 }

@@ -1,22 +1,22 @@
-//! Judges the gateways, and what their clients get.
+//! Judges the routes and the gateways.
 
-use std::collections::BTreeSet;
+mod clients;
 
 use serde::Deserialize;
 use verbatim_admin::migration::LiveOptions;
-use verbatim_protocol::error::describe;
-use verbatim_switch::{Participant, Stage, producer_ids};
+use verbatim_switch::{Participant, Stage};
 
-use super::{MEMBERS, gateway};
+use super::board::board;
 use crate::applications::GROUP;
 use crate::kafka::Side;
-use crate::kafka::clients::{Body, Request, Response, Role};
 use crate::kafka::log::Record;
-use crate::ledger::{self, Property};
+use crate::ledger;
 use crate::oracle::Violation;
 use crate::system::{Ms, now};
 use crate::world::World;
 
+/// The time after a step of the route for which the clients hurry.
+const HURRIED: Ms = 1_500;
 /// The time in which a gateway notices a step of the route, or completes a promotion.
 const SLACK: Ms = 4_000;
 
@@ -42,166 +42,96 @@ impl World {
         self.live.routes[side] = next;
         let text = format!("p{id} {} makes the {next:?}", side.host());
         self.journal.note(format_args!("{text}"));
+        board(|board| (board.stage, board.hurried_until) = (next.stage, now() + HURRIED));
+        match (last.stage, next.stage) {
+            (_, Stage::Promoting) => self.announce(side),
+            (Stage::Promoting, Stage::Serving) if next.era == last.era => self.judge_fall_back(side, &text),
+            _ => {}
+        }
         let home = match (last.stage, next.stage) {
             (Stage::Preparing, Stage::Draining) => return self.live.held = now(),
             (_, Stage::Serving) => side,
             (_, Stage::Left) => side.other(),
             _ => return,
         };
-        if self.ledgers.values().any(|ledger| ledger.home != home) {
+        if !self.is_home_of_all(home) {
             self.journal.report(Violation::WrongEra, text);
         } else if next.era == last.era {
-            let who = if self.processes[id].gateway.is_some() { "gateway" } else { "command" };
+            let who = if self.processes[id].is_gateway() { "gateway" } else { "command" };
             self.journal.count(format!("ended by a {who}: {:?} as {:?}", last.stage, next.stage));
         }
     }
 
-    /// Judges a request of a client at the moment at which it changes a cluster.
-    pub(crate) fn judge_effect(&mut self, side: Side, id: usize, request: &Request) {
-        let text = format!("p{id} {} forwards {request:?}", side.host());
-        self.journal.note(format_args!("{text}"));
-        if self.ledgers.values().all(|ledger| ledger.home == side) {
-            self.ledgers.values_mut().for_each(|ledger| ledger.used_at = side);
-            self.judge_sequence(id, side, request);
-            if let Body::Commit { partition, .. } = &request.body {
-                self.record(&partition.topic, Property::Offset(partition.index));
-            }
-        } else if side == self.source {
-            self.live.stranded.insert(request.number);
-            self.journal.count("clients: stranded requests".to_owned());
-        } else {
-            self.journal.report(Violation::EarlyWrite, text);
-        }
+    /// Notes what the promotion is about to move.
+    fn announce(&mut self, source: Side) {
+        let states = self
+            .ledgers
+            .iter()
+            .filter_map(|(name, ledger)| Some((name, ledger.states[source.other()].as_ref()?)));
+        let sealed = states.filter(|(_, state)| state.stage == ledger::Stage::Sealed);
+        self.live.seals = sealed.map(|(name, state)| (name.clone(), state.step)).collect();
+        self.live.moving = self.clusters[source].groups[GROUP].shares();
     }
 
-    /// Checks that a producer continues where the handover says. A leader would accept any first sequence number.
-    fn judge_sequence(&mut self, id: usize, side: Side, request: &Request) {
-        let Body::Write { partition, sequence, .. } = &request.body else { return };
-        let (era, producer) = (self.participant(id).gate.era(), request.producer);
-        let batches = &self.clusters[side].log(&partition.topic, partition.index).unwrap().batches;
-        let own = batches.iter().filter(|one| {
-            (one.header.producer_id, one.header.producer_epoch) == (producer.id, producer.epoch)
-        });
-        let carried =
-            producer_ids::at_client(producer.id, era.number).filter(|_| request.role == Role::Idempotent);
-        let next = carried.and_then(|id| era.handover.next_sequence(id, &partition.topic, partition.index));
-        if own.count() == 1 && *sequence > next.map_or(0, |next| next.sequence) {
-            self.journal
-                .report(Violation::WrongHandover, format!("the handover has {next:?} for {request:?}"));
-        }
-    }
-
-    pub(super) fn judge_acknowledgement(&mut self, request: &Request) {
-        if self.live.stranded.contains(&request.number) {
-            self.journal.report(Violation::LateWrite, format!("a gateway acknowledges {request:?}"));
-        }
-    }
-
-    pub(super) fn judge_response(&mut self, request: &Request, response: &Response) {
-        match (&request.body, response) {
-            (_, Response::Refused(code)) => {
-                self.journal.report(
-                    Violation::ClientError,
-                    format!("the {:?} client gets {}", request.role, describe(*code)),
-                );
+    /// Checks that a command which wakes after a fall-back cannot promote the copies.
+    fn judge_fall_back(&mut self, source: Side, text: &str) {
+        self.live.moving = None;
+        for (name, step) in std::mem::take(&mut self.live.seals) {
+            if self.ledgers[&name].states[source.other()].as_ref().is_some_and(|state| state.step == step) {
+                self.journal
+                    .report(Violation::StaleSeal, format!("{text}, although {name} can still be promoted"));
             }
-            (_, Response::Written { end: None }) => {
-                self.journal.count("clients: recognized retries".to_owned())
-            }
-            (
-                Body::Commit { partition, member: Some((id, _)), .. },
-                Response::Committed { before, assignment },
-            ) => {
-                if before.as_ref() < self.live.commits.get(partition) {
-                    self.journal.report(
-                        Violation::WrongOffset,
-                        format!("the commit of {partition} is back at {before:?}"),
-                    );
-                } else if assignment.as_ref().is_some_and(|assignment| assignment != id) {
-                    self.journal.report(
-                        Violation::WrongHandover,
-                        format!("member {id} has the assignment {assignment:?}"),
-                    );
-                }
-            }
-            _ => {}
         }
     }
 
     pub(super) fn judge_hold(&mut self, id: usize) {
         let limit = Ms::try_from(LiveOptions::default().hold.as_millis()).unwrap() + SLACK;
         if !self.is_open(id) && self.processes[id].undisturbed_for().min(now() - self.live.held) > limit {
-            let gateway = self.participant(id);
-            let text = format!("p{id} remains {:?}: {:?}", gateway.gate.stage(), gateway.failure());
-            self.journal.report(Violation::LongHold, text);
+            let state = self.participant(id).map(|gateway| (gateway.gate.stage(), gateway.failure()));
+            self.journal.report(Violation::LongHold, format!("p{id} remains {state:?}"));
         }
     }
 
     /// Checks that the clients are at the target after a command's success.
     pub(crate) fn judge_arrival(&mut self, id: usize) {
         let is_behind = |id: usize| self.processes[id].undisturbed_for() > SLACK && !self.serves_home(id);
-        let group = self.clusters[self.source.other()].groups.get(GROUP);
-        let assignments =
-            BTreeSet::from_iter(group.into_iter().flat_map(|group| group.assignments().into_values()));
+
         if self.stage() != Stage::Left || self.live.gateways.into_iter().any(is_behind) {
             self.journal
                 .report(Violation::FalseSuccess, format!("p{id} succeeds, but a gateway has not moved"));
-        } else if !assignments.iter().eq(MEMBERS) {
-            self.journal.report(
-                Violation::FalseSuccess,
-                format!("p{id} succeeds, but the group has {assignments:?}"),
-            );
-        }
-    }
-
-    /// Checks that each partition has exactly the acknowledged records of each producer, in their order.
-    pub(super) fn judge_records(&mut self) {
-        for partition in self.live.ends.keys() {
-            let log = self.clusters[self.ledgers[&partition.topic].home]
-                .log(&partition.topic, partition.index)
-                .unwrap();
-            for (role, client) in &self.live.clients {
-                let (prefix, values) =
-                    (format!("{role:?}."), log.records().filter_map(|one| one.value.as_ref()));
-                let found = Vec::from_iter(values.filter(|value| value.starts_with(&prefix)));
-                let expected = Vec::from_iter(
-                    client.stored.iter().filter(|(of, _)| of == partition).map(|(_, value)| value),
-                );
-                if let Some(index) = (0..=found.len()).find(|index| found.get(*index) != expected.get(*index))
-                {
-                    let text = format!(
-                        "{partition} has {:?} instead of {:?}",
-                        found.get(index),
-                        expected.get(index)
-                    );
-                    self.journal.report(Violation::WrongRecords, text);
-                }
-            }
+        } else if let Some(moving) = &self.live.moving {
+            self.journal
+                .report(Violation::FalseSuccess, format!("p{id} succeeds, but {moving:?} have not arrived"));
         }
     }
 
     /// Returns true if a request of a client has reached the source too late for the copies.
     pub(crate) fn has_stranded_requests(&self) -> bool {
-        !self.live.stranded.is_empty() || self.ledgers.iter().any(|(name, ledger)| {
+        self.live.has_stranded || self.ledgers.iter().any(|(name, ledger)| {
             let present = self.clusters[self.source].topics[name].logs.iter().map(|log| &log.end);
             ledger.home != self.source && matches!(ledger.stage(ledger.home), ledger::Stage::Promoted { ends, .. } if present.ne(ends))
         })
     }
 
+    pub(crate) fn is_home_of_all(&self, side: Side) -> bool {
+        self.ledgers.values().all(|ledger| ledger.home == side)
+    }
+
     pub(super) fn serves_home(&self, id: usize) -> bool {
-        let era = self.participant(id).gate.era();
-        let side = gateway::side(self.participant(id), &era);
-        self.is_open(id)
-            && era.number == self.live.routes[side].era
-            && self.ledgers.values().all(|ledger| ledger.home == side)
+        self.participant(id).is_some_and(|gateway| {
+            let era = gateway.gate.era();
+            let side = if gateway.is_second(&era) { Side::New } else { Side::Old };
+            self.is_open(id) && era.number == self.live.routes[side].era && self.is_home_of_all(side)
+        })
     }
 
     fn is_open(&self, id: usize) -> bool {
-        let gate = &self.participant(id).gate;
-        gate.stage() < Stage::Draining && gate.has_lease()
+        self.participant(id)
+            .is_some_and(|gateway| gateway.gate.stage() < Stage::Draining && gateway.gate.has_lease())
     }
 
-    fn participant(&self, id: usize) -> &Participant {
-        &self.processes[id].gateway.as_ref().unwrap().participant
+    /// Returns `None` while the gateway starts.
+    fn participant(&self, id: usize) -> Option<&Participant> {
+        Some(self.processes[id].gateway.get()?.participant())
     }
 }

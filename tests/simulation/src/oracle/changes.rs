@@ -23,7 +23,8 @@ impl World {
                 side.host()
             );
             match change {
-                Change::Client(request) => self.judge_effect(side, process.unwrap(), &request),
+                Change::Client(role, effect) => self.judge_effect(side, process.unwrap(), role, effect),
+                Change::Rebuilt(shares) => self.judge_rebuilt(side, &shares),
                 Change::Records { partition, records } if partition.topic == GATEWAYS_TOPIC => {
                     records.into_iter().for_each(|record| self.judge_route(side, process.unwrap(), record));
                 }
@@ -144,7 +145,7 @@ impl World {
         if ledger
             .promotion
             .replace(Promotion { at: now(), look })
-            .is_some_and(|last| Some(last.at) > process.planned && process.gateway.is_none())
+            .is_some_and(|last| Some(last.at) > process.planned && !process.is_gateway())
         {
             self.journal.report(Violation::StalePromotion, format!("p{id} promotes {name} again"));
         }
