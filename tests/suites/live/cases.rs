@@ -1,14 +1,17 @@
 //! One migration between single brokers, with everything that can be in its way. Real applications run through all of it.
 
+mod slow_consumer;
+
+use self::slow_consumer::SlowConsumer;
 use super::producers::Producers;
 use super::raw::{self, TIMEOUT_MS};
 use super::{ledger, refusals};
 use crate::gateway::wire::{Wire, fetch};
 use anyhow::{Context as _, ensure};
-use verbatim_protocol::messages::{FetchRequest, MetadataRequest};
+use verbatim_protocol::messages::FetchRequest;
 use verbatim_tests::migration::Mode;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TLS};
-use verbatim_tests::{announce, not_run, run};
+use verbatim_tests::{announce, run};
 
 const ROLES: [(Family, &str); 3] =
     [(Family::Java, "produce copy eager"), (Family::Librdkafka, "copy"), (Family::FranzGo, "copy")];
@@ -43,20 +46,13 @@ fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
         refusals::a_hanging_transaction_is_named(site, fleet)?;
         announce("live: two cut-overs have fallen back");
 
-        let (mut producers, _stalled) =
-            (Producers::before_switch(site, raises_epoch)?, stalled_consumer(site)?);
+        let (mut producers, slow) =
+            (Producers::before_switch(site, raises_epoch)?, SlowConsumer::start(site)?);
         let mut waiting = raw::connect(&site.gateways[0])?;
         let id = waiting
             .send(FETCH_VERSION, &fetch("limited-idle").with_min_bytes(1).with_max_wait_ms(TIMEOUT_MS))?;
         site.switch("")?;
-        if site.gateways[1]
-            .log()
-            .split("now use this cluster")
-            .next()
-            .is_some_and(|before| before.contains("too few bytes"))
-        {
-            not_run("the stalled consumer, because it was disconnected before the switch");
-        }
+        slow.catch_up().context("the slow consumer")?;
         producers.after_switch(site)?;
         fleet.wait_for_progress()?;
         a_stranded_record_reaches_no_consumer(site, waiting, id).context("a stranded record")?;
@@ -74,15 +70,6 @@ fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
         producers.after_restart(site)?;
         ledger::check(site, fleet)
     })
-}
-
-/// Returns a consumer that reads no responses, although they exceed the buffers of its socket. It must not delay the switch.
-fn stalled_consumer(site: &Site) -> anyhow::Result<Wire> {
-    site.active().run("write limited-large 0 20 900000")?;
-    let mut wire = raw::connect(&site.gateways[1])?;
-    wire.send(FETCH_VERSION, &fetch("limited-large"))?;
-    wire.send(9, &MetadataRequest::default())?;
-    Ok(wire)
 }
 
 /// Writes to the old cluster, where a fetch from before the switch still waits. The copy will have another record at that offset.
