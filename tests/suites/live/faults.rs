@@ -5,6 +5,7 @@ use super::ledger::{self, Judge, Verdict};
 use super::{commits, round_trips};
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::Signal;
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
@@ -103,10 +104,10 @@ fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow
             ledger::close_window(site, fleet, &mut judge, Some(fault)).context(name.clone())?;
         let result = if offences.is_empty() { "passed" } else { "failed" };
         announce(&format!("live: after {:.0?}, the part {name} {result}: {outcome}", began.elapsed()));
-        for line in offences.iter().chain(&excused).chain(&fleet.notices) {
+        let notices = BTreeSet::from_iter(fleet.notices.drain(..));
+        for line in offences.iter().chain(&excused).chain(&notices) {
             announce(&format!("live: {name}: {line:.1000}"));
         }
-        fleet.notices.clear();
         failed.extend(offences.iter().map(|offence| format!("{name}: {offence}")));
     }
     ensure!(failed.is_empty(), "{:.8000}", failed.join("\n"));
