@@ -260,7 +260,7 @@ impl World {
             Signal::Suspend => self.processes[id].is_paused = true,
             Signal::CutOff(side) => {
                 let until = now() + pick(&mut self.random, &[2_000, 12_000, 40_000]);
-                self.processes[id].cut_off = Some(side);
+                self.processes[id].cut_off = Some((side, until));
                 self.processes[id].delays.push(now()..until + UNANSWERED);
                 self.schedule(until, Event::Reconnection { process: id });
             }

@@ -39,11 +39,16 @@ impl World {
             return self.processes[process].held.push(packet);
         } else if self.processes[process].exit == Some(Exit::Killed) || connection.is_closed() {
             return;
-        } else if self.processes[process].cut_off == Some(connection.side) {
-            // Otherwise, the request times out.
-            return if self.random.one_in(2) {
-                connection.close()
-            };
+        } else if let Some((_, until)) =
+            self.processes[process].cut_off.filter(|(side, _)| *side == connection.side)
+        {
+            if self.random.one_in(2) {
+                connection.close();
+            } else if packet.calls[0].role.is_some() {
+                // Verbatim's own requests time out. A gateway awaits those of clients, which TCP delivers in the end.
+                self.schedule(until, Event::Write { process, packet });
+            }
+            return;
         }
         let mut arrival = self.arrival(connection);
         match fault {

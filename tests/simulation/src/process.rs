@@ -58,8 +58,8 @@ pub(crate) struct Process {
     migration: Option<Arc<Migration>>,
     /// Set when a gateway has started.
     pub(crate) gateway: Arc<OnceLock<Gateway>>,
-    /// The cluster that its requests do not reach.
-    pub(crate) cut_off: Option<Side>,
+    /// The cluster that its requests do not reach, and the time until which this lasts.
+    pub(crate) cut_off: Option<(Side, Ms)>,
     pub(crate) phase: Phase,
     pub(crate) obstacle: Option<String>,
     pub(crate) started: Ms,
