@@ -124,10 +124,12 @@ impl Strike {
     }
 
     pub(crate) fn of_gateway(random: &mut Random, may_suspend: bool) -> Self {
-        use Signal::{CutOff, Kill, LongPause, Pause, Suspend};
+        use Signal::{CutOff, Kill, LongPause, Pause, Stop, Suspend};
         let longest = if may_suspend { Suspend } else { LongPause };
-        let strike =
-            Self::in_switch(random, &[Kill, Kill, Pause, longest, CutOff(Side::Old), CutOff(Side::New)]);
+        let strike = Self::in_switch(
+            random,
+            &[Kill, Kill, Stop, Stop, Pause, longest, CutOff(Side::Old), CutOff(Side::New)],
+        );
         if random.one_in(3) {
             Self {
                 stage: Some(Stage::Left),

@@ -34,8 +34,8 @@ pub(crate) struct Live {
     pub(crate) lags: u64,
     /// True if the target is to refuse the first write of the idempotent producer, which the next one could overtake.
     pub(crate) refuses_first: bool,
-    /// The correlation id of each client's latest request to a coordinator that has arrived.
-    pub(crate) latest: BTreeMap<Role, i32>,
+    /// The time at which each request of a client has reached a coordinator, by correlation id.
+    arrivals: BTreeMap<Role, BTreeMap<i32, Ms>>,
     /// What the clients have reported, and the values that a broker has refused.
     stored: BTreeMap<Role, Vec<(Partition, String)>>,
     bursts: Vec<Burst>,

@@ -94,7 +94,7 @@ impl World {
     fn serve(&mut self, connection: Connection) {
         let mut queue = self.waiting.remove(&connection).unwrap_or_default();
         while let Some(Sent { process, call, fault }) = queue.front_mut() {
-            if self.is_overtaken(call) {
+            if self.is_overtaken(*process, call) {
                 return connection.close();
             }
             let is_slow = matches!(fault, Some(Fault::SlowWrite { until, .. }) if now() < *until && self.is_home_of_all(connection.side));
@@ -131,14 +131,6 @@ impl World {
             }
             queue.pop_front();
         }
-    }
-
-    /// Returns true if a coordinator has seen a later request of this client. The earlier one could do harm without any gateway.
-    fn is_overtaken(&mut self, call: &Call) -> bool {
-        let Some(role) = call.role.filter(|_| call.is_ordered()) else { return false };
-        let latest = self.live.latest.entry(role).or_default();
-        *latest = call.correlation_id.max(*latest);
-        call.correlation_id < *latest
     }
 
     fn arrival(&mut self, connection: Connection) -> Ms {

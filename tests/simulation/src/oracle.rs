@@ -63,6 +63,8 @@ pub(crate) enum Violation {
     WrongReading,
     /// The clients have returned to the source, although the copies can still be promoted.
     StaleSeal,
+    /// An undisturbed gateway has forwarded a request long after its client has given it up.
+    StaleRequest,
     /// A route or a gateway leads to the cluster that does not have the topics.
     WrongEra,
     /// A member has got the assignment of another one.

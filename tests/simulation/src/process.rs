@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, advance, timeout};
 use verbatim_admin::connect::{self, Bootstrap};
 use verbatim_admin::migration::{LiveOptions, Migration, MigrationConfig, Phase, Status};
-use verbatim_gateway::Gateway;
+
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
@@ -19,7 +19,8 @@ use verbatim_sim::Random;
 use crate::applications::{GROUP, TOPICS};
 use crate::faults::Strike;
 use crate::kafka::{FIRST_PORT, Side};
-use crate::live::{clients, gateways};
+use crate::live::clients;
+use crate::live::gateways::{self, Handle};
 use crate::scenario::{Scenario, Weather};
 use crate::sockets::{self, Packet};
 use crate::system::{Ms, duration, now, set_now};
@@ -56,8 +57,7 @@ pub(crate) enum Exit {
 pub(crate) struct Process {
     pub(crate) command: Command,
     migration: Option<Arc<Migration>>,
-    /// Set when a gateway has started.
-    pub(crate) gateway: Arc<OnceLock<Gateway>>,
+    pub(crate) gateway: Arc<Handle>,
     /// The cluster that its requests do not reach, and the time until which this lasts.
     pub(crate) cut_off: Option<(Side, Ms)>,
     pub(crate) phase: Phase,
@@ -100,7 +100,10 @@ impl Process {
         let ((sender, result), (mut migration, gateway, approval)) = (oneshot::channel(), Default::default());
         runtime.block_on(async {
             match command.action {
-                Action::Gateway(number) => drop(tokio::spawn(serve(number, Arc::clone(&gateway), sender))),
+                Action::Gateway(number) => {
+                    let running = gateways::run(number, Arc::clone(&gateway));
+                    tokio::spawn(async move { sender.send(running.await) });
+                }
                 Action::Clients => clients::start(scenario, random),
                 Action::Run | Action::Abort => {
                     let running = Arc::new(Migration::new(config(scenario, command)));
@@ -144,6 +147,11 @@ impl Process {
         self.exit.is_none() && !self.is_paused
     }
 
+    /// Returns true if it runs, and is no gateway that shuts down.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_running() && self.gateway.stopped().is_none()
+    }
+
     pub(crate) const fn is_running_command(&self) -> bool {
         self.is_running() && self.migration.is_some()
     }
@@ -157,20 +165,27 @@ impl Process {
     }
 
     pub(crate) fn stop(&self) {
-        self.migration.iter().for_each(|migration| migration.stop());
+        match &self.migration {
+            Some(migration) => migration.stop(),
+            None => self.gateway.stop(),
+        }
     }
 
     /// Returns the time since a fault has last held it up.
     pub(crate) fn undisturbed_for(&self) -> Ms {
         let since = self.delays.iter().map(|delay| delay.end).max().unwrap_or(self.started);
-        if self.is_running() { now() - since } else { 0 }
+        if self.is_serving() { now() - since } else { 0 }
     }
 
     /// Returns true if a fault has held it up or ended it in this time.
     pub(crate) fn was_disturbed(&self, time: &Range<Ms>) -> bool {
         let is_meant = |delay: &Range<Ms>| delay.start <= time.end && time.start <= delay.end;
-        let absence = self.clock..if self.is_paused { now() } else { self.clock + RESTART_MAX };
-        self.delays.iter().any(is_meant) || !self.is_running() && is_meant(&absence)
+        let absence = self.gateway.stopped().unwrap_or(self.clock)..if self.is_paused {
+            now()
+        } else {
+            self.clock + RESTART_MAX
+        };
+        self.delays.iter().any(is_meant) || !self.is_serving() && is_meant(&absence)
     }
 
     /// Runs until it writes a request, or until this time.
@@ -212,13 +227,6 @@ impl Process {
         let undisturbed =
             (0..now()).rev().filter(|time| !self.delays.iter().any(|delay| delay.contains(time)));
         undisturbed.zip(0..LOOK).last().map_or(0, |(time, _)| time)
-    }
-}
-
-async fn serve(number: usize, started: Arc<OnceLock<Gateway>>, exit: oneshot::Sender<Exit>) {
-    match gateways::start(number).await {
-        Ok(gateway) => _ = started.set(gateway),
-        Err(error) => _ = exit.send(Exit::Failure(error)),
     }
 }
 

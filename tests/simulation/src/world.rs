@@ -88,6 +88,7 @@ impl World {
     /// Returns true if no fault is pending, and no request is on its way.
     pub(crate) fn is_undisturbed(&self) -> bool {
         self.events.values().flatten().all(|event| matches!(event, Event::Tick | Event::Response { .. }))
+            && self.processes.iter().all(|process| process.is_serving() == process.is_running())
     }
 
     pub(crate) fn start(&mut self, command: Command) -> usize {

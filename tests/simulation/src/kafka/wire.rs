@@ -82,6 +82,10 @@ impl Call {
         }
     }
 
+    pub(crate) const fn has_begun(&self) -> bool {
+        self.begun.is_some()
+    }
+
     pub(crate) fn is_client_write(&self) -> bool {
         self.role.is_some() && self.name() == "Produce"
     }

@@ -10,11 +10,14 @@ use super::board::board;
 use crate::applications::GROUP;
 use crate::kafka::Side;
 use crate::kafka::log::Record;
+use crate::kafka::wire::Call;
 use crate::ledger;
 use crate::oracle::Violation;
 use crate::system::{Ms, now};
 use crate::world::World;
 
+/// The time in which a request gets from an undisturbed gateway to a broker.
+const OVERTAKEN_MAX: Ms = 200;
 /// The time after a step of the route for which the clients hurry.
 const HURRIED: Ms = 1_500;
 /// The time in which a gateway notices a step of the route, or completes a promotion.
@@ -86,8 +89,11 @@ impl World {
 
     pub(super) fn judge_hold(&mut self, id: usize) {
         let limit = Ms::try_from(LiveOptions::default().hold.as_millis()).unwrap() + SLACK;
-        if !self.is_open(id) && self.processes[id].undisturbed_for().min(now() - self.live.held) > limit {
-            let state = self.participant(id).map(|gateway| (gateway.gate.stage(), gateway.failure()));
+        let process = &self.processes[id];
+        if process.gateway.look(is_open) != Some(true)
+            && process.undisturbed_for().min(now() - self.live.held) > limit
+        {
+            let state = process.gateway.look(|gateway| (gateway.gate.stage(), gateway.failure()));
             self.journal.report(Violation::LongHold, format!("p{id} remains {state:?}"));
         }
     }
@@ -118,20 +124,34 @@ impl World {
     }
 
     pub(super) fn serves_home(&self, id: usize) -> bool {
-        self.participant(id).is_some_and(|gateway| {
+        let is_at_home = |gateway: &Participant| {
             let era = gateway.gate.era();
             let side = if gateway.is_second(&era) { Side::New } else { Side::Old };
-            self.is_open(id) && era.number == self.live.routes[side].era && self.is_home_of_all(side)
-        })
+            is_open(gateway) && era.number == self.live.routes[side].era && self.is_home_of_all(side)
+        };
+        self.processes[id].gateway.look(is_at_home) == Some(true)
     }
 
-    fn is_open(&self, id: usize) -> bool {
-        self.participant(id)
-            .is_some_and(|gateway| gateway.gate.stage() < Stage::Draining && gateway.gate.has_lease())
+    /// Returns true if a coordinator has seen a later request of this client. The earlier one could do harm without any gateway, but an
+    /// undisturbed one must not make that likely.
+    pub(crate) fn is_overtaken(&mut self, id: usize, call: &Call) -> bool {
+        let Some(role) = call.role.filter(|_| call.is_ordered() && !call.has_begun()) else { return false };
+        let arrivals = self.live.arrivals.entry(role).or_default();
+        let Some((_, &later)) = arrivals.range(call.correlation_id + 1..).next() else {
+            arrivals.insert(call.correlation_id, now());
+            return false;
+        };
+        self.journal.count("clients: overtaken requests".to_owned());
+        if now() - later > OVERTAKEN_MAX && !self.processes[id].was_disturbed(&(later..now())) {
+            self.journal.report(
+                Violation::StaleRequest,
+                format!("p{id} forwards {call}, which was overtaken at {later}"),
+            );
+        }
+        true
     }
+}
 
-    /// Returns `None` while the gateway starts.
-    fn participant(&self, id: usize) -> Option<&Participant> {
-        Some(self.processes[id].gateway.get()?.participant())
-    }
+fn is_open(gateway: &Participant) -> bool {
+    gateway.gate.stage() < Stage::Draining && gateway.gate.has_lease()
 }
