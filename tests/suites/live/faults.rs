@@ -1,7 +1,7 @@
 //! A gateway, the command or a broker is killed or paused in each step of a cut-over. No record is lost or stored twice, and
 //! applications notice only what `ledger/permitted.rs` lists for that fault.
 
-use super::ledger::{self, Judge, Verdict};
+use super::ledger::{self, Judge, KILL_CLUSTER, Verdict};
 use super::{commits, round_trips};
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::Signal;
@@ -100,8 +100,11 @@ fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow
             continue;
         }
         let outcome = switch(site, fleet, (fault, step), &mut random).context(name.clone())?;
+        let is_whole =
+            matches!(fault, "kill-source" | "kill-target") && cluster(site, fault).addresses().len() == 1;
+        let kind = if is_whole { KILL_CLUSTER } else { fault };
         let Verdict { excused, offences } =
-            ledger::close_window(site, fleet, &mut judge, Some(fault)).context(name.clone())?;
+            ledger::close_window(site, fleet, &mut judge, Some(kind)).context(name.clone())?;
         let result = if offences.is_empty() { "passed" } else { "failed" };
         announce(&format!("live: after {:.0?}, the part {name} {result}: {outcome}", began.elapsed()));
         let notices = BTreeSet::from_iter(fleet.notices.drain(..));

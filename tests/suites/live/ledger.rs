@@ -5,6 +5,7 @@ mod records;
 mod tests;
 mod windows;
 
+pub(super) use self::permitted::KILL_CLUSTER;
 pub(super) use self::records::Stored;
 pub(super) use self::windows::{Judge, Verdict};
 

@@ -1,6 +1,6 @@
 //! All that applications may notice of a fault. Each entry follows from a client's default time limit that the fault can exceed.
 //!
-//! There is none for a fault of the command, a killed gateway or a paused broker, and none for an idempotent producer.
+//! There is none for a fault of the command, a killed gateway, a paused broker or one of three that is killed, and none for a producer.
 
 use verbatim_tests::migration::live::{Application, Family};
 
@@ -26,11 +26,27 @@ pub(super) struct Permit {
     pub(super) reason: &'static str,
 }
 
+/// The kill of a cluster's only broker. Unlike that of one in three, it lasts until the broker has started again.
+pub(in crate::live) const KILL_CLUSTER: &str = "kill-cluster";
+
 const READERS: &[&str] = &["eager", "cooperative", "static", "consumer", "static-consumer"];
 /// The reports of lost partitions, and franz-go's further one of their cause.
 const LOST: &[&str] = &[" error lost ", " error \"lost map[", "unable to join group session"];
 
-const PERMITS: [Permit; 4] = [
+/// The same, and the failures of a transaction whose member has lost its partitions. That of franz-go names no further cause.
+const LOST_IN_TRANSACTION: &[&str] = &[
+    " error lost ",
+    " error \"lost map[",
+    "unable to join group session",
+    "CommitFailedException",
+    "code=UNKNOWN_MEMBER_ID",
+    "a rebalance has reset the positions",
+    "\"the transaction was not committed\"",
+];
+/// The clients that give up their partitions by their own clock. A restarted coordinator begins new sessions.
+const IMPATIENT: &[Family] = &[Family::Librdkafka, Family::FranzGo];
+
+const PERMITS: [Permit; 6] = [
     Permit {
         faults: &["pause-gateway"],
         families: &Family::ALL,
@@ -43,7 +59,7 @@ const PERMITS: [Permit; 4] = [
         faults: &["pause-gateway"],
         families: &Family::ALL,
         roles: &["copy"],
-        errors: LOST,
+        errors: LOST_IN_TRANSACTION,
         excuses: None,
         reason: "the pause and a hold outlast a session of 45 s, but offsets are committed with the copies",
     },
@@ -56,10 +72,26 @@ const PERMITS: [Permit; 4] = [
         reason: "Kafka Streams silently repeats an aborted transaction, whose records were already reported",
     },
     Permit {
-        faults: &["pause-gateway"],
+        faults: &[KILL_CLUSTER],
+        families: IMPATIENT,
+        roles: READERS,
+        errors: LOST,
+        excuses: Some(Anomaly::Repeated),
+        reason: "no coordinator answers for a session of 45 s, and the group continues at its last commit",
+    },
+    Permit {
+        faults: &[KILL_CLUSTER],
+        families: IMPATIENT,
+        roles: &["copy"],
+        errors: LOST_IN_TRANSACTION,
+        excuses: None,
+        reason: "no coordinator answers for a session of 45 s, but offsets are committed with the copies",
+    },
+    Permit {
+        faults: &["pause-gateway", KILL_CLUSTER],
         families: &[Family::FranzGo],
         roles: &["copy"],
-        errors: &["i/o timeout"],
+        errors: &["i/o timeout", "EOF", "connection reset by peer", "broker closed the connection"],
         excuses: Some(Anomaly::Unreported),
         reason: "franz-go retries for only 30 s, and then does not know whether its commit has succeeded",
     },

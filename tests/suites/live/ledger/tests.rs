@@ -1,5 +1,6 @@
 //! Judges made-up ledgers with one partition, in which the record of each round has that offset.
 
+use super::permitted::KILL_CLUSTER;
 use super::records::{self, Stored};
 use super::windows::{Judge, Verdict};
 use anyhow::{Context as _, ensure};
@@ -140,6 +141,9 @@ fn an_error_must_be_listed_for_its_fault_and_its_client() -> anyhow::Result<()> 
         (None, LOST),
         (Some("kill-gateway"), LOST),
         (Some("pause-command"), LOST),
+        (Some(KILL_CLUSTER), LOST),
+        (Some("kill-source"), "other.1 error lost 1 partitions"),
+        (PAUSE, r#"copier.1 error "the transaction was not committed\nINVALID_TXN_STATE""#),
         (PAUSE, "reader.2 error org.apache.kafka.clients.consumer.OffsetOutOfRangeException"),
         (PAUSE, "reader.2 error i/o timeout"),
         (PAUSE, "writer.1 error lost [limited-input-0]"),
@@ -147,7 +151,7 @@ fn an_error_must_be_listed_for_its_fault_and_its_client() -> anyhow::Result<()> 
     ] {
         run.fails(fault, &[error], error)?;
     }
-    Ok(())
+    run.passes(Some(KILL_CLUSTER), &["other.1 error lost 1 partitions"])
 }
 
 #[test]
