@@ -33,7 +33,9 @@ const AT_ONCE: usize = 50;
 fn gateways_answer_as_brokers_do() -> anyhow::Result<()> {
     let Some(mut rig) = Rig::start(1)? else { return Ok(()) };
     cases::run(&mut rig).map_err(|error| rig.beside_logs(error))?;
+    let retry = cases::BehindLargeRecords::write(&rig)?;
     compare(&rig, &Vec::from_iter(seeds(SEEDS)))?;
+    retry.is_acknowledged(&rig).map_err(|error| rig.beside_logs(error))?;
     cases::after_switches(&mut rig).map_err(|error| rig.beside_logs(error))
 }
 

@@ -6,7 +6,7 @@ pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;
 pub(crate) mod producers;
-mod resets;
+pub(crate) mod resets;
 pub(crate) mod transactions;
 pub(crate) mod uses;
 
@@ -136,6 +136,12 @@ fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
 fn replace_numbers(message: &mut Fields, names: &[&str], numbers: Vec<i64>) {
     let mut numbers = numbers.into_iter();
     message.change_numbers(names, |old| numbers.next().unwrap_or(old));
+}
+
+/// Returns false if a request does not contain this name, whatever its version is. A large one is not searched.
+pub(crate) fn may_name(frame: &[u8], name: &str) -> bool {
+    const SEARCHED_BYTES_MAX: usize = 16 << 10;
+    frame.len() > SEARCHED_BYTES_MAX || frame.windows(name.len().max(1)).any(|part| part == name.as_bytes())
 }
 
 /// Returns the client id of a request, and what follows it.

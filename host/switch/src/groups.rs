@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+pub use self::resuming::Resuming;
 pub use self::revoking::Instruction;
 use crate::era::{ERAS, Era, Settled};
 use crate::handover::{Group, Member};
@@ -62,10 +63,10 @@ impl Era {
         (0..self.settled.len()).filter_map(|index| self.group_at(index)).collect()
     }
 
-    /// Waits until no group looks empty because of the switch.
-    pub async fn until_groups_have_arrived(&self) {
-        for group in self.groups() {
-            group.until_arrived().await;
+    /// Waits until no group with such an id looks empty because of the switch.
+    pub async fn until_arrived(&self, is_meant: impl Fn(&str) -> bool) {
+        for moved in self.groups().into_iter().filter(|moved| is_meant(&moved.group.id)) {
+            moved.until_arrived().await;
         }
     }
 

@@ -28,7 +28,7 @@ mod usage;
 pub use cut_over::{CutOver, Findings};
 pub use era::{Era, Settled};
 pub use gate::{Gate, Pass, only_while};
-pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN};
+pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
 pub use handover::{Handover, Identity, Member, NextSequence, Transactor};
 pub use participant::{Login, Participant, Presence};
 pub use report::Client;

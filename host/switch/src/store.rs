@@ -8,6 +8,7 @@
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
 //! | `era/ERA/group/GROUP/present/MEMBER`, `../committed/MEMBER`, `../revoked/MEMBER` | the progress of its members |
+//! | `era/ERA/group/GROUP/reset/TOPIC/PARTITION` | the client that is about to reset its position there |
 //!
 //! In a register, the first record of the highest step is current. No key of it is written twice, so compaction keeps this order.
 

@@ -1,6 +1,7 @@
 //! Situations that no sequence of requests leads to.
 
 use super::client::{Client, To};
+use super::producer::{Identity, Producer};
 use super::rig::{MOVED, Rig};
 use super::topics::{LATEST, commit, committed, produce, produced, records};
 use crate::gateway::wire::Wire;
@@ -10,10 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
-use verbatim_batch::BatchBuilder;
+use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::table;
 use verbatim_protocol::clock::now_ms;
-use verbatim_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use verbatim_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::Kafka;
@@ -26,6 +27,47 @@ pub(super) fn run(rig: &mut Rig) -> anyhow::Result<()> {
     the_oldest_versions_are_offered(rig).context("old versions")?;
     held_requests_end_with_their_connection(rig).context("held requests")?;
     guards_need_no_common_time(rig).context("different clocks")
+}
+
+/// The retry of a batch behind more bytes than a gateway reads, although they have few offsets.
+pub(super) struct BehindLargeRecords(ProduceRequest);
+
+impl BehindLargeRecords {
+    const COUNT: i64 = 70;
+
+    pub(super) fn write(rig: &Rig) -> anyhow::Result<Self> {
+        let (client, mut producer) = (&mut Client::new(rig.addresses()[0], MOVED), Producer::default());
+        let (topic, large) = (client.name("large"), vec![b'x'; 1_000_000]);
+        client.create(&topic)?;
+        producer.init(client, false)?;
+        let (Identity { id, epoch }, now) = (producer.identity, now_ms());
+        let filler = BatchBuilder::new(0).record(NewRecord::new(0, now).value(&large)).build()?;
+        // With a later timestamp than the last batch, a retry looks like new records.
+        let own = |sequence| {
+            BatchBuilder::new(0)
+                .producer(id, epoch, sequence)
+                .record(NewRecord::new(0, now - i64::from(sequence)))
+                .build()
+        };
+        for batch in (0..Self::COUNT).map(|_| filler.clone()).chain([own(0)?, own(1)?]) {
+            Self(produce(&topic, 0, -1, batch)?).send(client)?;
+        }
+        Ok(Self(produce(&topic, 0, -1, own(0)?)?))
+    }
+
+    pub(super) fn is_acknowledged(&self, rig: &Rig) -> anyhow::Result<()> {
+        let offset =
+            self.send(&mut Client::new(rig.addresses()[1], MOVED)).context("a retry behind large records")?;
+        ensure!(offset == Self::COUNT, "a retry has the offset {offset}");
+        Ok(())
+    }
+
+    fn send(&self, client: &mut Client) -> anyhow::Result<i64> {
+        let to = To::Leader(client.name("large"), 0);
+        let (code, offset) = produced(&client.call(&to, (9, &self.0), |response| produced(response).0)?);
+        ensure!(code == 0, "error {code}");
+        Ok(offset)
+    }
 }
 
 fn the_oldest_versions_are_offered(rig: &Rig) -> anyhow::Result<()> {
@@ -46,7 +88,7 @@ fn the_oldest_versions_are_offered(rig: &Rig) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A commit that its client has given up could overwrite a later one. Records with `acks=0` must arrive nevertheless.
+/// Gives up a commit, which could overwrite a later one, and a write. Records with `acks=0` must arrive nevertheless.
 fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
     let client = &mut Client::new(rig.addresses()[0], MOVED);
     let (topic, group) = (client.name("held"), client.name("held"));
@@ -98,7 +140,7 @@ fn set_stage(rig: &Rig, step: u64, stage: &str) -> anyhow::Result<()> {
     })
 }
 
-/// The reports of a gateway whose clock is an hour behind must not look like those of one that has ended.
+/// Checks that a gateway whose clock is an hour behind does not look like one that has ended.
 fn guards_need_no_common_time(rig: &mut Rig) -> anyhow::Result<()> {
     beside_late_gateway(&rig.new, || {
         rig.migrate("--live --dry-run")?.end(1)?.says(&["the target has gateways of its own"]).map(drop)
@@ -135,7 +177,7 @@ fn beside_late_gateway(cluster: &Kafka, check: impl FnOnce() -> anyhow::Result<(
     store(cluster, KEY, None).map(drop)
 }
 
-/// After the way back, the new cluster is the one that the clients have left. It is emptied, and the other one is silent.
+/// Empties the cluster that the clients have left, which is the new one after the way back, and stops the other one.
 pub(super) fn after_switches(rig: &mut Rig) -> anyhow::Result<()> {
     rig.gateways.iter_mut().try_for_each(Gateway::stop)?;
     Client::new(rig.new.addresses()[0], "").delete(GATEWAYS_TOPIC)?;

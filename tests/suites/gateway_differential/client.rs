@@ -3,6 +3,7 @@
 use crate::gateway::wire::{Wire, name};
 use anyhow::{Context as _, bail};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -120,12 +121,14 @@ impl Client {
 
     fn wire(&mut self, to: &To) -> anyhow::Result<&mut Wire> {
         let address = self.address(to)?;
-        if !self.wires.contains_key(&address) {
-            let wire = Wire::connect(address)?;
-            wire.stream.set_nodelay(true)?;
-            self.wires.insert(address, wire);
+        match self.wires.entry(address) {
+            Entry::Occupied(open) => Ok(open.into_mut()),
+            Entry::Vacant(place) => {
+                let wire = Wire::connect(address)?;
+                wire.stream.set_nodelay(true)?;
+                Ok(place.insert(wire))
+            }
         }
-        self.wires.get_mut(&address).context("no connection")
     }
 
     fn address(&mut self, to: &To) -> anyhow::Result<SocketAddr> {

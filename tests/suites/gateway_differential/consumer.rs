@@ -4,9 +4,10 @@ use super::client::{Client, Seen, To};
 use super::steps::{Generation, PARTITIONS};
 use super::topics::{COMMITTED, EARLIEST, FED, LATEST, commit, committed};
 use crate::gateway::wire::name;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use verbatim_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
+use verbatim_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use verbatim_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, OffsetFetchRequest};
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
@@ -59,8 +60,10 @@ impl Member {
         for partition in 0..PARTITIONS {
             let position = match self.positions[partition] {
                 Some(position) => position,
-                None => self.first_position(client, partition)?,
+                None => self.committed(client, partition)?,
             };
+            let is_lost = position < 0 || position < client.offset(&topic, partition, EARLIEST)?;
+            let position = if is_lost { client.offset(&topic, partition, self.reset)? } else { position };
             let (records, end) = client.read(&topic, partition, position)?;
             self.positions[partition] = Some(end);
             seen.extend(
@@ -84,12 +87,14 @@ impl Member {
         Ok(Seen::new(response.error_code, response.member_epoch))
     }
 
-    fn first_position(&self, client: &mut Client, partition: usize) -> anyhow::Result<i64> {
-        let commits = client.commits(&self.heartbeat.group_id)?;
-        match commits.iter().find(|(topic, index, _)| topic == FED && *index == partition) {
-            Some((.., offset)) => Ok(*offset),
-            None => client.offset(&client.name(FED), partition, self.reset),
-        }
+    fn committed(&self, client: &mut Client, partition: usize) -> anyhow::Result<i64> {
+        let asked = OffsetFetchRequestTopic::default().with_name(name(&client.name(FED)));
+        let request = OffsetFetchRequest::default()
+            .with_group_id(self.heartbeat.group_id.clone())
+            .with_topics(Some(vec![asked.with_partition_indexes(vec![partition.try_into()?])]));
+        let response = client.call(&self.coordinator(), (7, &request), |response| response.error_code)?;
+        let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        Ok(found.context("no partition")?.committed_offset)
     }
 
     fn commit_at(

@@ -175,6 +175,10 @@ impl Run {
                     })?);
                 Ok(vec![Seen::new(code, offset)])
             }
+            (Consumer::Measure(partition), _) => {
+                Ok(vec![Seen::new(0, client.offset(&client.name(FED), partition, LATEST)?)])
+            }
+            (Consumer::Purge(partition), _) => Ok(vec![client.purge(&client.name(FED), partition)?]),
             (Consumer::Intrude(intrusion), _) => self.intrude(consumer::GROUP, intrusion),
             (Consumer::Poll, Some(member)) => member.poll(client),
             (Consumer::Commit(epoch), Some(member)) => Ok(vec![member.commit(client, epoch, number)?]),

@@ -99,6 +99,10 @@ pub(super) enum Consumer {
     },
     /// Another client writes to a partition of its topic.
     Feed(usize),
+    /// Another client with the same client id asks for the end of a partition.
+    Measure(usize),
+    /// Deletes all records of a partition.
+    Purge(usize),
     /// Follows its coordinator, reads, and commits in the partitions that had records.
     Poll,
     Commit(Generation),
@@ -147,6 +151,12 @@ impl Sequence {
             // A member that has not read a partition's first record by a rebalance skips it, with or without a switch.
             phase.extend([Step::Rest].into_iter().chain(last).chain([Step::Consumer(Consumer::Poll)]));
         }
+        if random.one_in(3) {
+            let fed = random.index(PARTITIONS);
+            phases[2].retain(|step| !matches!(step, Step::Consumer(Consumer::Measure(_))));
+            phases[2]
+                .splice(..0, [Consumer::Feed(fed), Consumer::Purge(fed), Consumer::Poll].map(Step::Consumer));
+        }
         Self { raises_epoch, phases }
     }
 }
@@ -155,7 +165,8 @@ impl Sequence {
 fn across_switch(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
     let (end, write) = (Transaction::End { commits: random.one_in(2) }, write(random, Shape::Next));
     let (request, latest) = (if random.one_in(3) { Transaction::Resume } else { end }, Instance::Latest);
-    let mut first = vec![Step::Consumer(Consumer::Feed(random.index(PARTITIONS)))];
+    let fed = random.index(PARTITIONS);
+    let mut first = Vec::from([Consumer::Feed(fed), Consumer::Measure(fed)].map(Step::Consumer));
     if random.one_in(3) {
         return (Vec::new(), first);
     }

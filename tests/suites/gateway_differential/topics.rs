@@ -9,6 +9,7 @@ use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::committed::batches;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::offset_commit_request::{
@@ -16,8 +17,9 @@ use verbatim_protocol::messages::offset_commit_request::{
 };
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, GroupId, ListOffsetsRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, ProduceRequest, ProduceResponse,
+    CreateTopicsRequest, DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, FetchRequest,
+    GroupId, ListOffsetsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    ProduceRequest, ProduceResponse,
 };
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
@@ -110,6 +112,18 @@ impl Client {
         let response = self.call(&To::Any, (5, &request), |_| 0)?;
         ensure!(response.responses.iter().all(|one| one.error_code == 0), "{response:?}");
         Ok(())
+    }
+
+    pub(super) fn purge(&mut self, topic: &str, partition: usize) -> anyhow::Result<Seen> {
+        let asked =
+            DeleteRecordsPartition::default().with_partition_index(partition.try_into()?).with_offset(LATEST);
+        let asked = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![asked]).with_timeout_ms(120_000);
+        let code = |response: &DeleteRecordsResponse| {
+            response.topics.iter().flat_map(|topic| &topic.partitions).next().map_or(-1, |one| one.error_code)
+        };
+        let response = self.call(&To::Leader(topic.to_owned(), partition), (2, &request), code)?;
+        Ok(Seen::new(code(&response), self.offset(topic, partition, EARLIEST)?))
     }
 
     /// Writes each record in a request of its own. Returns the end of the partition.

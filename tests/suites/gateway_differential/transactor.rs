@@ -51,6 +51,10 @@ impl Transactor {
             Instance::Fenced => self.fenced.as_ref(),
         };
         let Some(mut producer) = chosen.cloned() else { return Ok(Vec::new()) };
+        // A broker would abort the open transaction of the latest instance, which a gateway spares.
+        if (instance, step) == (Instance::Fenced, Transaction::Resume) && self.is_open(client)? {
+            return Ok(Vec::new());
+        }
         let seen = match step {
             Transaction::Start | Transaction::Resume => {
                 vec![producer.init(client, step == Transaction::Resume)?]

@@ -49,7 +49,8 @@ impl Producers {
     pub(super) fn after_restart(self, site: &Site) -> anyhow::Result<()> {
         let wire = &mut raw::connect(&site.gateways[0])?;
         // Without the old cluster, nothing proves that these are no new records.
-        ensure!(self.idempotent.write(wire, 0, "anew")? == OUT_OF_ORDER_SEQUENCE_NUMBER);
+        let code = self.idempotent.write(wire, 0, "anew")?;
+        ensure!([NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER].contains(&code), "{code}");
         ensure!(self.idempotent.write(wire, 4, "i4")? == 0);
         is_fenced(wire, self.zombie, 1)?;
         let read = ledger::read(site, TOPIC, |stored| {

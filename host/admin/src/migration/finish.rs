@@ -179,6 +179,11 @@ async fn add_tasks(
     tasks.push(match config.live {
 Some(_) => format!("Restart each application with bootstrap.servers={to} whenever you like. The status page of a gateway shows who is left."),
 None => format!("Start producers and consumers with bootstrap.servers={to}."), });
+    tasks.extend(config.live.map(|_| {
+        format!(
+            "Keep {from} running for ten minutes: gateways look there for the batches that producers repeat."
+        )
+    }));
     tasks.push(match plan.is_direct {
         true => {
             "Applications that store offsets themselves must drop the leader epochs that they have stored."

@@ -21,7 +21,7 @@ use super::session::Session;
 use crate::clients::Listing;
 use crate::produce::Gaps;
 use crate::shared::Shared;
-use crate::translation::{self, Exchange, logs, offers, transactions};
+use crate::translation::{self, Exchange, logs, offers, resets, transactions};
 use crate::upstream::expected::{Expected, Forwarded, Queue, Unanswered};
 use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
@@ -149,7 +149,7 @@ impl<'a> Forwarder<'a> {
         let admitted = async {
             let pass = admit(self.shared, *key, "").await?;
             if translation::DELETING.contains(key) {
-                pass.era.until_groups_have_arrived().await;
+                pass.era.until_arrived(|group| translation::may_name(&frame.bytes, group)).await;
             }
             Ok::<_, Closed>(pass)
         };
@@ -174,7 +174,7 @@ impl<'a> Forwarder<'a> {
 
     async fn translate(&mut self, mut frame: Frame<'a>, shapes: Shapes) -> Result<(), Closed> {
         let (shared, key, version, bytes) = (self.shared, frame.key, frame.version, frame.bytes.len());
-        let lister = (key == ApiKey::ListOffsets.number()).then(|| client_id(&frame.bytes).into_owned());
+        let own_id = resets::POSITIONING.contains(&key).then(|| client_id(&frame.bytes).into_owned());
         let mut request =
             shapes.request(version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
         let begun =
@@ -183,8 +183,8 @@ impl<'a> Forwarder<'a> {
             return Ok(());
         };
         logs::for_cluster(&pass.era, &mut request);
-        let resuming = lister.map(|client_id| pass.era.resuming(&client_id)).unwrap_or_default();
-        if !translation::COORDINATED.contains(&key) && resuming.is_empty() {
+        let resuming = own_id.and_then(|id| pass.era.resuming(&id, self.session.client.principal.name()));
+        if !translation::COORDINATED.contains(&key) && resuming.is_none() {
             return self
                 .send(framed(request.into_frame()), forwarded(&frame, Arc::clone(&pass.era), Some(pass)))
                 .await;
@@ -194,9 +194,9 @@ impl<'a> Forwarder<'a> {
         let mut exchange =
             Exchange { switch: &shared.switch, era: &pass.era, key, version, shapes, client, upstream };
         let exchanged = async {
-            match resuming.as_slice() {
-                [] => exchange.with_transaction(request).await,
-                groups => exchange.list_offsets(groups, request).await,
+            match &resuming {
+                None => exchange.with_transaction(request).await,
+                Some(client) => exchange.with_resets(client, request).await,
             }
         };
         let response = only_while(|| shared.switch.gate.honors(&pass), exchanged).await;

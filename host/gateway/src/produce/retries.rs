@@ -25,7 +25,9 @@ pub(crate) const SEARCH_BYTES_MAX: usize = 64 << 20;
 const CONSUMER: i32 = -1;
 const DEBUGGER: i32 = -2;
 const LATEST: i64 = -1;
-const FIRST_STEP: i64 = 1_024;
+/// Each step is read forwards before its latest batch counts, so steps grow only while they have few bytes.
+const FIRST_STEP: i64 = 16;
+const STEP_BYTES: usize = 2 << 20;
 const FETCH: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 1 << 20, read_committed: false };
 
 /// The batches of a producer in one cluster's partition.
@@ -63,20 +65,23 @@ impl Log<'_> {
         }
         let start = offset(self.cluster, self.partition, At::Earliest).await?;
         while end > start && search.continues_after(earlier) {
-            let (from, mut own) = (end.saturating_sub(step).max(start), Vec::new());
+            let (from, mut own, mut bytes) = (end.saturating_sub(step).max(start), Vec::new(), 0);
             let mut next = FetchPosition { offset: from, last_epoch: -1 };
             while next.offset < end && search.continues_after(earlier) {
                 let fetched = self.cluster.fetch_once(self.partition, next, epoch, FETCH).await;
                 let fetched = fetched.map_err(|stop| failure(self.partition, stop))?;
-                let headers = frames(&fetched.batches).filter_map(|frame| frame.header());
-                own.extend(
-                    headers.filter(|one| one.producer_id == self.producer_id && one.base_offset < end),
-                );
+                for frame in frames(&fetched.batches) {
+                    let Some(header) = frame.header().filter(|header| header.base_offset < end) else {
+                        break;
+                    };
+                    own.extend((header.producer_id == self.producer_id).then_some(header));
+                    bytes += frame.bytes().len();
+                    search.count(frame.bytes().len());
+                }
                 next.offset = if fetched.batches.is_empty() { end } else { fetched.next.offset };
-                search.count(fetched.batches.len());
             }
             own.iter().rev().for_each(|header| search.look_at(header));
-            (end, step) = (from, step.saturating_mul(2));
+            (end, step) = (from, if bytes < STEP_BYTES { step.saturating_mul(4) } else { (step / 2).max(1) });
         }
         Ok(())
     }

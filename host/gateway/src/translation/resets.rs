@@ -2,33 +2,62 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use verbatim_client::cluster::Partition;
+use futures_util::future::try_join_all;
+use verbatim_client::cluster::{At, Partition};
+use verbatim_client::table::offset;
+use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::fields::Fields;
-use verbatim_switch::MovedGroup;
+use verbatim_switch::Resuming;
 
 use super::{Exchange, by_partition, replace_numbers};
 
+/// The APIs with which a member finds its positions.
+pub(crate) const POSITIONING: [i16; 2] = [ApiKey::OffsetFetch.number(), ApiKey::ListOffsets.number()];
 const LATEST: i64 = -1;
 const OFFSET: &str = "offset";
 
 impl Exchange<'_, '_> {
-    /// Forwards the ListOffsets request of a client that may be a member of these groups.
-    pub(crate) async fn list_offsets(
+    pub(crate) async fn with_resets(
         &mut self,
-        groups: &[MovedGroup<'_>],
+        client: &Resuming<'_>,
         request: Fields,
     ) -> anyhow::Result<Fields> {
-        let asked = by_partition(&request, "timestamp").into_iter().filter(|(_, time)| *time == LATEST);
-        let asked = BTreeSet::<Partition>::from_iter(asked.map(|(partition, _)| partition));
-        let mut response = self.ask(request).await?;
-        let listed = by_partition(&response, OFFSET);
-        let mut ends =
-            BTreeMap::from_iter(listed.iter().filter(|(partition, _)| asked.contains(partition)).cloned());
-        for group in groups {
-            group.lower_ends(&mut ends).await;
+        if self.key == ApiKey::ListOffsets.number() {
+            return self.list_offsets(client, request).await;
         }
-        let offsets = listed.iter().map(|(partition, offset)| *ends.get(partition).unwrap_or(offset));
+        let group = request.text("group_id").to_owned();
+        let response = self.with_member(request).await?;
+        client.expect_resets(&group, &partitions(&response, "committed_offset", |offset| offset < 0)).await?;
+        Ok(response)
+    }
+
+    async fn list_offsets(&mut self, client: &Resuming<'_>, request: Fields) -> anyhow::Result<Fields> {
+        let (latest, cluster) =
+            (partitions(&request, "timestamp", |time| time == LATEST), &self.era.site.cluster);
+        let mut response = self.ask(request).await?;
+        let (listed, found) =
+            (by_partition(&response, OFFSET), partitions(&response, OFFSET, |offset| offset >= 0));
+        let earlier = client.take_resets(&found).await?;
+        let lowered = listed.iter().filter(|(partition, _)| latest.contains(partition)).filter_map(
+            |(partition, end)| {
+                let earlier = *earlier.get(partition).filter(|earlier| *earlier < end)?;
+                // Below the log start, the member would reset its position again, and get the present end.
+                Some(async move {
+                    offset(cluster, partition, At::Earliest)
+                        .await
+                        .map(|start| (partition, start.max(earlier)))
+                })
+            },
+        );
+        let lowered = BTreeMap::from_iter(try_join_all(Vec::from_iter(lowered)).await?);
+        let offsets = listed.iter().map(|(partition, offset)| *lowered.get(partition).unwrap_or(offset));
         replace_numbers(&mut response, &[OFFSET], offsets.collect());
         Ok(response)
     }
+}
+
+/// Returns the partitions that have such a number.
+fn partitions(message: &Fields, name: &str, is_meant: impl Fn(i64) -> bool) -> BTreeSet<Partition> {
+    let meant = by_partition(message, name).into_iter().filter(|(_, number)| is_meant(*number));
+    meant.map(|(partition, _)| partition).collect()
 }

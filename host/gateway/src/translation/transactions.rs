@@ -1,5 +1,6 @@
 //! Translates the producer ids in the requests to coordinators.
 
+use tokio::time::timeout;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
@@ -9,6 +10,7 @@ use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids};
 
 use super::{ERROR, Exchange, errors, replace_errors};
+use crate::produce::retries::LOOK_MAX;
 
 /// The APIs besides Produce that can begin a transaction.
 pub(crate) const BEGINNING: [i16; 3] = [ADD_PARTITIONS_TO_TXN, ADD_OFFSETS_TO_TXN, TXN_OFFSET_COMMIT];
@@ -66,7 +68,10 @@ impl Exchange<'_, '_> {
                 replace_errors(&mut response, &[ErrorCode::InvalidProducerIdMapping.number()], fenced);
             }
             if let Some(retry) = self.retry(client, commits, latest, &response) {
-                let result = former_result(self.switch, era, retry, &name, latest).await;
+                let result = timeout(LOOK_MAX, former_result(self.switch, era, retry, &name, latest))
+                    .await
+                    .map_err(Into::into)
+                    .flatten();
                 let result = result.unwrap_or(Some(ErrorCode::CoordinatorNotAvailable));
                 result.inspect(|code| response.set(ERROR, code.number()));
                 if result == Some(ErrorCode::None) {
@@ -133,7 +138,7 @@ async fn former_result(
     Ok(match retry {
         Retry::End { is_same_result: true } => Some(ErrorCode::None),
         Retry::End { is_same_result: false } => Some(ErrorCode::InvalidTxnState),
-        Retry::Init => match has_raised.await {
+        Retry::Init => match timeout(LOOK_MAX / 2, has_raised).await.map_err(Into::into).flatten() {
             Err(error) if era.is_recent() => return Err(error),
             found => found.unwrap_or(false).then_some(ErrorCode::None),
         },

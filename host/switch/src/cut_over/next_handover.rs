@@ -21,8 +21,8 @@ pub(super) fn build(
     ends: &BTreeMap<Partition, i64>,
 ) -> Handover {
     let topic_ids = source.topics.iter().filter_map(|topic| {
-        let old = topic.id.as_u128();
-        Some((*topic_ids.get(&topic.name)?, last.topic_ids.get(&old).copied().unwrap_or(old)))
+        let (old, new) = (topic.id.as_u128(), *topic_ids.get(&topic.name)?);
+        Some((new, last.topic_ids.get(&old).copied().unwrap_or(if old == 0 { new } else { old })))
     });
     let transactors = source.transactions.iter().filter_map(|(name, found)| {
         // A client keeps its identity until the coordinator raises the epoch.
@@ -39,7 +39,7 @@ pub(super) fn build(
     });
     let mut next = Handover {
         at_ms: source.at_ms,
-        topic_ids: topic_ids.filter(|(new, old)| *new != 0 && *old != 0).collect(),
+        topic_ids: topic_ids.filter(|(new, _)| *new != 0).collect(),
         sequences: last.sequences.clone(),
         transactors: transactors.collect(),
         groups: source.groups.iter().map(|found| with_ends(found, ends)).collect(),

@@ -10,7 +10,7 @@ use super::place::Batch;
 use crate::produce::Answer;
 use crate::produce::retries::{Found, LOOK_MAX, Log, SEARCH_BYTES_MAX, Search, distance};
 
-/// `last_sequence` is that at the present leader, if the producer has stored a batch there.
+/// Decides by the logs. `last_sequence` is that at the present leader, if the producer has stored a batch there.
 pub(super) async fn answer(
     switch: &Participant,
     era: &Era,
@@ -31,12 +31,19 @@ pub(super) async fn answer(
         if is_likely { usize::MAX } else { SEARCH_BYTES_MAX },
     );
     let searched = timeout(LOOK_MAX, search_logs(switch, era, batch, &mut search)).await;
+    let failure = searched.map_err(Into::into).flatten().err();
     match search.found() {
+        // Without topic ids, the original may be in a topic that this one has replaced.
+        Some(Found::Original(original))
+            if era.handover.topic_ids.is_empty() && original.base_timestamp != batch.sent.base_timestamp =>
+        {
+            out_of_order
+        }
         Some(Found::Original(original)) => Answer::Stored(original),
-        None if is_likely => {
+        None if is_likely || failure.is_some() && era.is_recent() => {
             tracing::info!(
                 partition = batch.partition.to_string(),
-                error = searched.map_err(Into::into).flatten().err().map(|error| format!("{error:#}")),
+                error = failure.map(|error| format!("{error:#}")),
                 "it is unknown whether the former cluster has stored a batch; its producer tries again"
             );
             Answer::error(ErrorCode::NotLeaderOrFollower)
