@@ -215,7 +215,7 @@ impl Server {
         })
     }
 
-    /// Also serves these connections, as those of the first listener.
+    /// Serves these connections too, as those of the first listener.
     #[doc(hidden)]
     pub fn serve_simulated(&mut self, connections: Simulated) {
         self.simulated = connections;

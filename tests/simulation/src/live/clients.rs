@@ -99,7 +99,7 @@ impl Client {
         }
     }
 
-    /// Pauses, and then counts as busy until the next call.
+    /// Rests for a moment, and then counts as busy until the next call.
     async fn rest(&mut self, longest: Ms) {
         board(|board| board.busy.remove(&self.role));
         self.pause(longest).await;
