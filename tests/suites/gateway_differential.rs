@@ -21,6 +21,7 @@ use rig::Rig;
 use run::Pair;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::thread;
 use verbatim_tests::announce;
 
@@ -65,8 +66,12 @@ fn compare(rig: &Rig, seeds: &[u64]) -> anyhow::Result<()> {
             .then(|| rig.begin_switch(phase))
             .transpose()
             .map_err(|error| rig.beside_logs(error))?;
-        thread::scope(|scope| pairs.iter_mut().for_each(|pair| drop(scope.spawn(|| pair.run_phase(phase)))));
-        switched = switch.map_or(Ok(()), |switch| rig.end_switch(switch, phase));
+        let result = OnceLock::new();
+        thread::scope(|scope| {
+            pairs.iter_mut().for_each(|pair| drop(scope.spawn(|| pair.run_phase(phase, &result))));
+            result.get_or_init(|| switch.map_or(Ok(()), |switch| rig.end_switch(switch, phase)));
+        });
+        switched = result.into_inner().unwrap_or(Ok(()));
         if switched.is_err() || pairs.iter().any(|pair| pair.failure.is_some()) {
             break;
         }

@@ -32,7 +32,7 @@ impl Member {
         Self { heartbeat, reset: if from_latest { LATEST } else { EARLIEST }, positions: Default::default() }
     }
 
-    /// Sends heartbeats until it keeps all partitions. It forgets its positions when it gives them up.
+    /// Sends heartbeats until it keeps all partitions. It looks for its positions whenever it gets them.
     pub(super) fn follow_coordinator(&mut self, client: &mut Client) -> anyhow::Result<()> {
         wait_for("assignment", PATIENCE, || {
             let had_all = self.owned() == PARTITIONS;
@@ -51,19 +51,22 @@ impl Member {
                 self.positions = Default::default();
             }
             Ok((had_all && self.owned() == PARTITIONS).then_some(()))
-        })
+        })?;
+        for partition in 0..PARTITIONS {
+            if self.positions[partition].is_none() {
+                let committed = self.committed(client, partition)?;
+                self.positions[partition] = Some(self.in_range(client, partition, committed)?);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn poll(&mut self, client: &mut Client) -> anyhow::Result<Vec<Seen>> {
         self.follow_coordinator(client)?;
         let (topic, mut seen) = (client.name(FED), Vec::new());
         for partition in 0..PARTITIONS {
-            let position = match self.positions[partition] {
-                Some(position) => position,
-                None => self.committed(client, partition)?,
-            };
-            let is_lost = position < 0 || position < client.offset(&topic, partition, EARLIEST)?;
-            let position = if is_lost { client.offset(&topic, partition, self.reset)? } else { position };
+            let position =
+                self.in_range(client, partition, self.positions[partition].context("no position")?)?;
             let (records, end) = client.read(&topic, partition, position)?;
             self.positions[partition] = Some(end);
             seen.extend(
@@ -85,6 +88,13 @@ impl Member {
         let (to, request) = (self.coordinator(), self.heartbeat.with_member_epoch(-1));
         let response = client.call(&to, (1, &request), |response| response.error_code)?;
         Ok(Seen::new(response.error_code, response.member_epoch))
+    }
+
+    /// Resets a position that the log does not have.
+    fn in_range(&self, client: &mut Client, partition: usize, position: i64) -> anyhow::Result<i64> {
+        let topic = client.name(FED);
+        let is_lost = position < 0 || position < client.offset(&topic, partition, EARLIEST)?;
+        if is_lost { client.offset(&topic, partition, self.reset) } else { Ok(position) }
     }
 
     fn committed(&self, client: &mut Client, partition: usize) -> anyhow::Result<i64> {

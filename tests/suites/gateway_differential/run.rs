@@ -11,12 +11,15 @@ use super::transactor::Transactor;
 use super::{classic, consumer, permitted, transactor};
 use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 use verbatim_batch::BatchBuilder;
 use verbatim_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 use verbatim_protocol::protocol::Request;
 
 /// More than a sequence has steps, whose numbers are the offsets of commits.
 const COMMITTED_RECORDS: i32 = 300;
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of steps that a failure shows.
 const SHOWN: usize = 12;
 
@@ -52,8 +55,9 @@ impl Pair {
         Self { seed, sequence, direct, moved, trace, compared, permitted, failure }
     }
 
-    pub(super) fn run_phase(&mut self, phase: usize) {
-        let Err(error) = self.compare(phase) else { return };
+    /// Takes the steps of a phase. `switched` gets the result of the command that has begun it.
+    pub(super) fn run_phase(&mut self, phase: usize, switched: &OnceLock<anyhow::Result<()>>) {
+        let Err(error) = self.compare(phase, switched) else { return };
         let shown = if verbatim_sim::given_seed().is_some() { usize::MAX } else { SHOWN };
         let trace = self.trace[self.trace.len().saturating_sub(shown)..].join("\n    ");
         self.failure =
@@ -62,14 +66,25 @@ impl Pair {
         self.moved.member.take().map(|member| member.leave(&mut self.moved.client));
     }
 
-    fn compare(&mut self, phase: usize) -> anyhow::Result<()> {
+    fn compare(&mut self, phase: usize, switched: &OnceLock<anyhow::Result<()>>) -> anyhow::Result<()> {
         if phase == 0 {
             self.direct.create_topics()?;
             self.moved.create_topics()?;
         } else {
             self.trace.push("SWITCH".to_owned());
         }
+        let mut heard = Instant::now();
         for step in self.sequence.phases[phase].clone() {
+            if step == Step::Recreate
+                || heard.elapsed() > HEARTBEAT_INTERVAL && !matches!(step, Step::Consumer(_))
+            {
+                self.moved.follow_coordinator()?;
+                heard = Instant::now();
+            }
+            // The command cannot compare a topic that is being deleted, and would have to be repeated.
+            if step == Step::Recreate {
+                switched.wait();
+            }
             let direct = self.direct.take(step).with_context(|| format!("{step:?} directly"))?;
             self.moved.client.expects_refusal = direct.iter().any(|one| one.code != 0);
             let moved = self.moved.take(step).with_context(|| format!("{step:?} through a gateway"))?;
@@ -218,11 +233,15 @@ impl Run {
         let to = To::Group(group.to_owned());
         let mut wire = self.client.connect(&to)?;
         let id = wire.send(version, request)?;
-        self.member.as_mut().map(|member| member.follow_coordinator(&mut self.client)).transpose()?;
+        self.follow_coordinator()?;
         match code(&wire.receive::<R>(version, id)?) {
             first if is_retriable(first) => Ok(code(&self.client.call(&to, (version, request), &code)?)),
             first => Ok(first),
         }
+    }
+
+    fn follow_coordinator(&mut self) -> anyhow::Result<()> {
+        self.member.as_mut().map_or(Ok(()), |member| member.follow_coordinator(&mut self.client))
     }
 
     fn recreate(&mut self) -> anyhow::Result<Vec<Seen>> {

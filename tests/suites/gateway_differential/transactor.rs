@@ -37,7 +37,7 @@ impl Transactor {
         Self { id, raises_epoch, latest, has_started: false, repeating: None, fenced: None }
     }
 
-    /// `number` counts the steps. It is the offset of a commit, and names records.
+    /// Takes a step. Its number is the offset of a commit, and names records.
     pub(super) fn take(
         &mut self,
         client: &mut Client,

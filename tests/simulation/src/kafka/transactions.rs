@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    /// A producer that names its identity must be the latest one, and may repeat the request (KIP-360).
+    /// Answers InitProducerId. A producer that names its identity must be the latest one, and may repeat the request (KIP-360).
     fn raise_epoch(
         &mut self,
         context: Context,
