@@ -14,6 +14,8 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
 pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+pub(super) const INVALID_TXN_STATE: i16 = 48;
+const TRANSACTION_ABORTABLE: i16 = 120;
 const RETRIABLE: [i16; 11] = [3, 5, 6, 14, 15, 16, 19, 51, 56, 78, 100];
 /// The attempts after which a client that expects a refusal takes NOT_LEADER_OR_FOLLOWER for one.
 const IMPATIENT_ATTEMPTS: usize = 4;
@@ -44,6 +46,8 @@ pub(super) struct Client {
 
 impl Seen {
     pub(super) fn new(code: i16, detail: impl std::fmt::Debug) -> Self {
+        // A broker verifies the transactions of several requests at once, and gives all of them the error of one's version.
+        let code = if code == TRANSACTION_ABORTABLE { INVALID_TXN_STATE } else { code };
         Self { code, detail: if code == 0 { format!("{detail:?}") } else { String::new() } }
     }
 }

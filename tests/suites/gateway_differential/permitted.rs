@@ -1,10 +1,9 @@
 //! The differences between a gateway and a broker that are no fault. Each is a refusal, so the gateway acknowledges nothing more.
 
-use super::client::{NOT_LEADER_OR_FOLLOWER, Seen};
+use super::client::{INVALID_TXN_STATE, NOT_LEADER_OR_FOLLOWER, Seen};
 use super::steps::{Instance, Shape, Step, Transaction};
 
 const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
-const INVALID_TXN_STATE: i16 = 48;
 
 /// Returns the reason for which the gateway may answer differently after a switch.
 pub(super) fn reason(step: Step, direct: &Seen, gateway: &Seen) -> Option<&'static str> {
