@@ -3,8 +3,9 @@
 use super::client::{Client, To};
 use super::producer::{Identity, Producer};
 use super::rig::{MOVED, Rig};
+use super::steps::PARTITIONS;
 use super::topics::{LATEST, commit, committed, produce, produced, records};
-use crate::gateway::wire::Wire;
+use crate::gateway::wire::{Wire, fetch};
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::table;
 use verbatim_protocol::clock::now_ms;
-use verbatim_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
+use verbatim_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::Kafka;
@@ -26,6 +27,7 @@ const HOUR_MS: i64 = 3_600_000;
 pub(super) fn run(rig: &mut Rig) -> anyhow::Result<()> {
     the_oldest_versions_are_offered(rig).context("old versions")?;
     held_requests_end_with_their_connection(rig).context("held requests")?;
+    a_failed_write_leaves_none_in_flight(rig).context("a failed write")?;
     guards_need_no_common_time(rig).context("different clocks")
 }
 
@@ -120,6 +122,26 @@ fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
         stored == [(2, "unacknowledged.0".to_owned())] && commits == [("held".to_owned(), 0, 2)],
         "{stored:?}, {commits:?}"
     );
+    Ok(())
+}
+
+/// Lets a write with `acks=0` fail while the next one waits at the broker, behind a fetch. A switch would not wait for it after the close.
+fn a_failed_write_leaves_none_in_flight(rig: &Rig) -> anyhow::Result<()> {
+    let (gateway, client) = (&rig.gateways[0], &mut Client::new(rig.old.addresses()[0], MOVED));
+    let [topic, first, second] = ["failing", "first", "second"].map(|own| client.name(own));
+    [&topic, &first, &second].into_iter().try_for_each(|topic| client.create(topic))?;
+    let write = |partition| produce(&topic, partition, 0, records(BatchBuilder::new(0), "late", 1)?);
+    let forwarded = || gateway.metric("verbatim_gateway_requests_total");
+    let (before, mut wire) = (forwarded()?, Wire::connect(gateway.broker(1)?)?);
+    let id = wire.send(12, &fetch(&first).with_min_bytes(1).with_max_wait_ms(i32::MAX))?;
+    wire.send(9, &write(PARTITIONS)?)?;
+    wire.send(12, &fetch(&second).with_min_bytes(1).with_max_wait_ms(2_000))?;
+    wire.send(9, &write(0)?)?;
+    wait_for("requests", PATIENCE, || Ok((forwarded()? >= before + 4).then_some(())))?;
+    client.write_plain((&first, 0), -1, "awaited", 1)?;
+    wire.receive::<FetchRequest>(12, id)?;
+    ensure!(wire.ends(), "the producer has not learned of the failure");
+    ensure!(client.offset(&topic, 0, LATEST)? == 1, "a write is still on its way");
     Ok(())
 }
 

@@ -32,7 +32,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const CLIENT_ID_CHARS_MAX: usize = 128;
 
 pub(super) enum End {
-    /// With the error of a response that it has not taken.
+    /// With the reason for which it gets no more responses, unless it has closed the connection.
     ClientGone(Result<(), Closed>),
     Shutdown,
 }

@@ -30,7 +30,7 @@ const PIECE_BYTES: usize = 256 << 10;
 struct Responder<'a> {
     shared: &'a Shared,
     client: Responses<'a, Shared>,
-    /// Reports that the client takes no more responses. The later ones are discarded.
+    /// Reports that the client gets no more responses. The later ones are discarded.
     broken: Option<oneshot::Sender<Closed>>,
     broker: Option<BufReader<Reader>>,
     turns: Turns,
@@ -134,10 +134,10 @@ impl<'a> Responder<'a> {
             }
             if request.is_unwanted {
                 // A broker tells such a producer in the same way that it needs new metadata.
-                return translation::errors(&response)
-                    .all(|code| code == 0)
-                    .then_some(())
-                    .ok_or_else(|| Closed::because("a write with acks=0 has failed"));
+                if translation::errors(&response).any(|code| code != 0) {
+                    self.give_up(Closed::because("a write with acks=0 has failed"));
+                }
+                return Ok(());
             }
             translation::logs::for_client(&request.era, request.key, &mut response);
             frame = response.into_frame();
@@ -150,10 +150,14 @@ impl<'a> Responder<'a> {
     async fn write(&mut self, bytes: impl Buf) {
         if self.broken.is_some()
             && let Err(closed) = self.client.write(bytes).await
-            && let Some(broken) = self.broken.take()
         {
-            _ = broken.send(closed);
+            self.give_up(closed);
         }
+    }
+
+    /// Closes the connection once the changes in flight are answered. A switch must wait for them too.
+    fn give_up(&mut self, reason: Closed) {
+        _ = self.broken.take().map(|broken| broken.send(reason));
     }
 
     /// Makes the changes for which a response must be decoded.
