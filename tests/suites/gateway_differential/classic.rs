@@ -39,6 +39,10 @@ impl Group {
         Self { id: client.name(GROUP), generation: 0, members: Vec::new() }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
     pub(super) fn join(
         &mut self,
         client: &mut Client,

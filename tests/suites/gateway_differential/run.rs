@@ -85,6 +85,10 @@ impl Pair {
             if step == Step::Recreate {
                 switched.wait();
             }
+            // The way back deletes no offsets, so those of a deleted group would return.
+            if phase == 1 && self.direct.deletes_empty_group(step) {
+                continue;
+            }
             let direct = self.direct.take(step).with_context(|| format!("{step:?} directly"))?;
             self.moved.client.expects_refusal = direct.iter().any(|one| one.code != 0);
             let moved = self.moved.take(step).with_context(|| format!("{step:?} through a gateway"))?;
@@ -237,6 +241,14 @@ impl Run {
         match code(&wire.receive::<R>(version, id)?) {
             first if is_retriable(first) => Ok(code(&self.client.call(&to, (version, request), &code)?)),
             first => Ok(first),
+        }
+    }
+
+    fn deletes_empty_group(&self, step: Step) -> bool {
+        match step {
+            Step::Classic(Classic::Intrude(Intrusion::DeleteGroup)) => self.classic.is_empty(),
+            Step::Consumer(Consumer::Intrude(Intrusion::DeleteGroup)) => self.member.is_none(),
+            _ => false,
         }
     }
 
