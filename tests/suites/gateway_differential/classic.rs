@@ -1,7 +1,7 @@
 //! The members of a group with the classic protocol.
 
 use super::client::{Client, Seen, To};
-use super::steps::Generation;
+use super::steps::{Generation, MEMBERS_MAX};
 use super::topics::{COMMITTED, commit, committed};
 use crate::gateway::wire::Wire;
 use anyhow::{Context as _, ensure};
@@ -15,7 +15,6 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
 pub(super) const GROUP: &str = "classic";
-const MEMBERS_MAX: usize = 3;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 const MEMBER_ID_REQUIRED: i16 = 79;
 /// A subscription or an assignment without topics.

@@ -5,6 +5,8 @@ use verbatim_sim::Random;
 /// The times before, between and after the two switches.
 pub(super) const PHASES: usize = 3;
 pub(super) const PARTITIONS: usize = 2;
+/// The most members of the classic group.
+pub(super) const MEMBERS_MAX: usize = 3;
 const STEPS: u64 = 110;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,19 +163,58 @@ impl Sequence {
     }
 }
 
-/// Returns the last steps before a switch and the first ones after it: a request, and its repetition.
+/// Returns the last steps before a switch and the first ones after it.
 fn across_switch(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
-    let (end, write) = (Transaction::End { commits: random.one_in(2) }, write(random, Shape::Next));
-    let (request, latest) = (if random.one_in(3) { Transaction::Resume } else { end }, Instance::Latest);
     let fed = random.index(PARTITIONS);
-    let mut first = Vec::from([Consumer::Feed(fed), Consumer::Measure(fed)].map(Step::Consumer));
-    if random.one_in(3) {
-        return (Vec::new(), first);
+    let (mut last, mut first) =
+        (Vec::new(), Vec::from([Consumer::Feed(fed), Consumer::Measure(fed)].map(Step::Consumer)));
+    let transactions = match random.below(4) {
+        0 => Default::default(),
+        1 => commit_after_abort(random),
+        _ => repetition(random),
+    };
+    for (before, after) in [transactions].into_iter().chain(random.one_in(3).then(|| other_assignor(random)))
+    {
+        last.extend(before);
+        first.extend(after);
     }
-    first.extend((!random.one_in(3)).then_some(Step::Transaction(Instance::Repeating, request)));
-    let written = Step::Transaction(latest, Transaction::Write { write, adds: true });
-    let last = (request == end).then_some(written).into_iter().chain([Step::Transaction(latest, request)]);
-    (last.collect(), first)
+    (last, first)
+}
+
+/// Returns a request, and often its repetition.
+fn repetition(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
+    let before = match random.one_in(3) {
+        true => vec![Transaction::Resume],
+        false => {
+            let commits = random.one_in(2);
+            whole_transaction(random, commits).into()
+        }
+    };
+    let repeated = before.last().filter(|_| !random.one_in(3));
+    let after = Vec::from_iter(repeated.map(|request| Step::Transaction(Instance::Repeating, *request)));
+    (of_latest(before), after)
+}
+
+/// Returns a committed transaction, and an aborted one whose commit looks like a repetition of the first commit.
+fn commit_after_abort(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
+    let (committed, aborted) = (whole_transaction(random, true), whole_transaction(random, false));
+    (of_latest(committed), of_latest(aborted.into_iter().chain([Transaction::End { commits: true }])))
+}
+
+/// Returns the steps for a group that prefers one assignor, and a new member that has only their other one.
+fn other_assignor(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
+    let join = |assignors| Step::Classic(Classic::Join { assignors, version: 5 });
+    let mut before = vec![Step::Classic(Classic::Leave(0)); MEMBERS_MAX];
+    before.extend(vec![join(&["range", "sticky"]); 1 + random.index(MEMBERS_MAX - 1)]);
+    (before, vec![join(&["sticky"])])
+}
+
+fn whole_transaction(random: &mut Random, commits: bool) -> [Transaction; 2] {
+    [Transaction::Write { write: write(random, Shape::Next), adds: true }, Transaction::End { commits }]
+}
+
+fn of_latest(steps: impl IntoIterator<Item = Transaction>) -> Vec<Step> {
+    steps.into_iter().map(|step| Step::Transaction(Instance::Latest, step)).collect()
 }
 
 /// Lets a producer abort after a wrong sequence, as clients do. Until then, a broker refuses all higher ones (KIP-890).
@@ -182,8 +223,7 @@ fn with_abort(step: Step) -> Vec<Step> {
         Step::Transaction(Instance::Latest, Transaction::Write { write, .. })
             if write.shape != Shape::Next =>
         {
-            let steps = [Transaction::Write { write, adds: true }, Transaction::End { commits: false }];
-            steps.map(|step| Step::Transaction(Instance::Latest, step)).into()
+            of_latest([Transaction::Write { write, adds: true }, Transaction::End { commits: false }])
         }
         _ => vec![step],
     }
