@@ -219,6 +219,7 @@ impl RecordHeaders<'_> {
 impl<'a> Iterator for RecordHeaders<'a> {
     type Item = RecordHeader<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let mut cursor = Cursor { rest: self.bytes, declared: self.bytes.len() };
@@ -281,6 +282,7 @@ impl<'a> Cursor<'a> {
         Ok(*byte)
     }
 
+    #[inline]
     fn varint(&mut self, width: Width, field: RecordField) -> Result<i64, RecordErrorKind> {
         // Most varints have one byte.
         if let (Some((&byte @ ..0x80, rest)), Some(declared)) =
@@ -289,6 +291,11 @@ impl<'a> Cursor<'a> {
             (self.rest, self.declared) = (rest, declared);
             return Ok(varint::of_byte(byte));
         }
+        self.long_varint(width, field)
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self, width: Width, field: RecordField) -> Result<i64, RecordErrorKind> {
         let mut decoder = Decoder::new(width);
         loop {
             match decoder.push(self.byte(field)?) {
@@ -303,10 +310,12 @@ impl<'a> Cursor<'a> {
         self.varint(Width::Long, field)
     }
 
+    #[inline]
     fn int(&mut self, field: RecordField) -> Result<i32, RecordErrorKind> {
         i32::try_from(self.varint(Width::Int, field)?).map_err(|_| RecordErrorKind::Varint { field })
     }
 
+    #[inline]
     fn nullable(
         &mut self,
         length: RecordField,
@@ -318,13 +327,41 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// Reads a header. It can be as short as two bytes, so a call for each of its fields would dominate the time.
+    #[inline]
     fn header(&mut self) -> Result<RecordHeader<'a>, RecordErrorKind> {
+        let Some((header, rest, declared)) = short_header(self.rest, self.declared) else {
+            return self.any_header();
+        };
+        (self.rest, self.declared) = (rest, declared);
+        Ok(header)
+    }
+
+    #[inline(never)]
+    fn any_header(&mut self) -> Result<RecordHeader<'a>, RecordErrorKind> {
         let len = self.int(RecordField::HeaderKeyLength)?;
         let len = not_negative(RecordField::HeaderKeyLength, len)?;
         let key = self.take(len, RecordField::HeaderKey)?;
         let value = self.nullable(RecordField::HeaderValueLength, RecordField::HeaderValue)?;
         Ok(RecordHeader { key, value })
     }
+}
+
+/// Splits off a well-formed header whose lengths have one byte each, and returns what is left of the record's `declared` bytes.
+#[inline]
+pub(crate) fn short_header(bytes: &[u8], declared: usize) -> Option<(RecordHeader<'_>, &[u8], usize)> {
+    let (key, rest) = short_field(bytes)?;
+    let (value, rest) = short_field(rest)?;
+    let declared = declared.checked_sub(bytes.len().saturating_sub(rest.len()))?;
+    Some((RecordHeader { key: key?, value }, rest, declared))
+}
+
+/// Splits off a nullable field, if it is complete and its length has one byte.
+#[inline]
+fn short_field(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+    let (&byte @ ..0x80, rest) = bytes.split_first()? else { return None };
+    let Ok(len) = usize::try_from(varint::of_byte(byte)) else { return Some((None, rest)) };
+    rest.split_at_checked(len).map(|(data, rest)| (Some(data), rest))
 }
 
 impl fmt::Display for RecordField {

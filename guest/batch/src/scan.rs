@@ -1,6 +1,6 @@
 use crate::control::ControlKey;
 use crate::record::{
-    Record, RecordError, RecordErrorKind, RecordField, RecordMeta, not_negative, read_record,
+    Record, RecordError, RecordErrorKind, RecordField, RecordMeta, not_negative, read_record, short_header,
 };
 use crate::varint::{Decoder, Step, Width};
 
@@ -129,6 +129,13 @@ impl RecordScanner {
                 Ok(self.expect(RecordField::TimestampDelta))
             }
             field => {
+                if field == RecordField::HeaderKeyLength
+                    && self.decoder.is_new()
+                    && let Some((_, rest, declared)) = short_header(piece, self.declared)
+                {
+                    (*piece, self.declared) = (rest, declared);
+                    return self.next_header();
+                }
                 let Some(byte) = self.byte(piece)? else { return Ok(Progress::Hungry) };
                 match self.decoder.push(byte) {
                     Step::More => Ok(Progress::Going),
