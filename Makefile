@@ -7,6 +7,9 @@ QUICK = --locked --profile quick --workspace
 # The bundled rule json-schema has a workspace of its own.
 JSON_SCHEMA = --manifest-path guest/json-schema/Cargo.toml
 
+# Shortens the compilation of unit tests. A wrapper of your own, such as sccache, takes precedence.
+UNOPTIMIZED_TESTS = RUSTC_WRAPPER="$${RUSTC_WRAPPER:-$(CURDIR)/tests/tools/unoptimized-tests.sh}"
+
 # Tests spend half of their time waiting for other programs.
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 
@@ -41,7 +44,7 @@ demo-kafka: quick ## move a running producer and consumer between two Apache Kaf
 
 # The tools are installed during the compilation, because their installation does not use all cores.
 prepare: setup ## compile the tests and install their tools, without running them
-	@$(MAKE) --no-print-directory tools & $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
+	@$(MAKE) --no-print-directory tools & $(UNOPTIMIZED_TESTS) $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
 
 test: prepare ## run all tests except the long ones, including those with real clients
 	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast

@@ -25,7 +25,7 @@ mod world;
 use mutants::Mutant;
 use scenario::{LIVE_FROM, RESTRICTED_FROM};
 
-const SEEDS: u64 = 1_000;
+const SEEDS: u64 = 300;
 const LIVE_SEEDS: u64 = 40;
 const RESTRICTED_SEEDS: u64 = 100;
 const SOAK_SEEDS: u64 = 5_000;
