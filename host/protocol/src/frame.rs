@@ -16,11 +16,21 @@ const FIRST_BYTES: usize = 16 * 1024;
 /// Size of the length field in bytes.
 pub const LENGTH_BYTES: usize = 4;
 
+/// Explains a length that is really the beginning of a TLS handshake.
+fn cause_of(length: i32) -> &'static str {
+    match length.to_be_bytes() {
+        [0x16, 0x03, ..] => {
+            ": the client speaks TLS, but this listener has none; use SSL:// or SASL_SSL:// in --listen, or change the client's security.protocol"
+        }
+        _ => "",
+    }
+}
+
 /// The reason why a frame cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The announced length is negative or exceeds the limit.
-    #[error("frame length {length} is not allowed, expected 0 to {limit} bytes")]
+    #[error("frame length {length} is not allowed, expected 0 to {limit} bytes{}", cause_of(*.length))]
     Length {
         /// The announced length.
         length: i32,

@@ -256,7 +256,7 @@ fn a_value_that_is_not_json_is_refused_by_default() {
     let with = |invalid| judged(&bytes, &[("redact.mask.json", "$.a"), ("redact.json.invalid", invalid)]);
     let refusal = with("refuse").verdict.unwrap_err();
     assert_eq!((refusal.reason, refusal.batch), (Reason::Other(87), Some(0)));
-    for part in ["baseOffset=100, offsetDelta=0", "redact.json.invalid=mask or drop"] {
+    for part in ["baseOffset=100, offsetDelta=0", "redact.json.invalid=mask or, except at a gateway, drop"] {
         assert!(refusal.text.contains(part), "{}", refusal.text);
     }
     assert!(matches!(with("keep").settled[..], [Settled::Appended(0, _)]));
