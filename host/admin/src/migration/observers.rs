@@ -141,7 +141,7 @@ impl Observers {
     }
 
     pub(super) fn describe(&self, facts: &Facts<'_>, status: &mut Status) {
-        (status.written, status.active_groups) = (facts.written(facts.now), facts.active_groups(facts.now));
+        (status.written, status.active_groups) = (facts.lately_written(), facts.active_groups(facts.now));
         status.verified_percent =
             self.verifier.as_ref().map_or(0, |verifier| facts.verified.percent(&self.snapshot, verifier));
         status.lag_seconds = facts.lag.time.as_secs() / LAG_SECONDS * LAG_SECONDS;

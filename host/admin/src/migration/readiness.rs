@@ -158,8 +158,14 @@ impl Facts<'_> {
     }
 
     /// Returns the topics that are still written to.
-    pub(super) fn written(&self, now: Instant) -> Vec<String> {
+    fn written(&self, now: Instant) -> Vec<String> {
         self.topics.active(self.quiet, now).cloned().collect()
+    }
+
+    /// Returns those that the operator is told of. A live migration waits for no silence, which would leave none.
+    pub(super) fn lately_written(&self) -> Vec<String> {
+        let chosen = self.quiet.chosen.map(|time| if time.is_zero() { RECENT } else { time });
+        self.topics.active(QuietPolicy { chosen, ..self.quiet }, self.now).cloned().collect()
     }
 
     /// Returns true if members can commit. During a hold, the handover checks that all of them use a gateway.
