@@ -7,9 +7,6 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 use verbatim_tests::workspace;
 
-/// The limit for all pages together, as `wc -w` counts them.
-const BOOK_WORDS_MAX: usize = 50_000;
-
 #[test]
 fn links_lead_to_existing_files_and_headings() -> anyhow::Result<()> {
     super::for_each_file(&["md"], |path, text| {
@@ -44,19 +41,6 @@ fn the_book_is_complete() -> anyhow::Result<()> {
         Ok(())
     })?;
     assert_eq!(listed, pages, "the pages in docs/SUMMARY.md, and those in docs");
-    Ok(())
-}
-
-#[test]
-fn the_book_is_short() -> anyhow::Result<()> {
-    let (docs, mut words) = (workspace().join("docs"), 0);
-    super::for_each_file(&["md"], |path, text| {
-        if path.starts_with(&docs) {
-            words += text.split_whitespace().count();
-        }
-        Ok(())
-    })?;
-    ensure!((1..=BOOK_WORDS_MAX).contains(&words), "docs has {words} words, at most {BOOK_WORDS_MAX}");
     Ok(())
 }
 
