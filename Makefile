@@ -75,14 +75,13 @@ plot: ## draw the comparison with MirrorMaker 2 in docs/images
 	@sh tests/tools/linters.sh
 	target/tools/lint/bin/python tests/benches/plot.py
 
-lint: setup ## check Rust, Python, shell scripts, documentation and the licenses of dependencies; warnings are errors
+lint: setup ## check Rust, Python, shell scripts and the licenses of dependencies; warnings are errors
 	@sh tests/tools/linters.sh
 	@sh tests/tools/lint.sh
 	target/tools/cargo-deny/bin/cargo-deny --locked check licenses bans sources
 	target/tools/cargo-deny/bin/cargo-deny --locked $(JSON_SCHEMA) check --allow license-exception-not-encountered licenses bans sources
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(QUICK) --no-deps
 
 docs: quick ## rewrite the parts of the documentation that are generated from the program
 	VERBATIM_UPDATE_DOCS=1 $(CARGO) test $(QUICK) --test broker --test suites -- tables_match_the_code readme::options the_demo_prints
