@@ -52,7 +52,11 @@ names() {
 
 run() {
     case $1 in
-    api) RUSTDOCFLAGS="-D warnings" "${CARGO:-cargo}" doc --locked --profile quick --workspace --no-deps && sh "$here/semver.sh" ;;
+    api)
+        documented=0
+        RUSTDOCFLAGS="-D warnings" "${CARGO:-cargo}" doc --locked --profile quick --workspace --no-deps || documented=$?
+        sh "$here/semver.sh" && return "$documented"
+        ;;
     simulation) tests --test simulation -- --nocapture --include-ignored --skip manual_ ;;
     crates)
         # Cargo cannot leave out a program of tests, so the tests of the other parts are skipped by their names.

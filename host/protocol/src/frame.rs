@@ -215,6 +215,13 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_tls_handshake_is_named() {
+        let mut reader = &[0x16, 0x03, 0x01, 0x02, 0x00][..];
+        let error = read(&mut reader, FRAME_BYTES_MAX).await.unwrap_err().to_string();
+        assert!(error.contains("the client speaks TLS"), "{error}");
+    }
+
+    #[tokio::test]
     async fn a_cut_frame_says_where() {
         let error = read(&mut &[0_u8, 0][..], 10).await.unwrap_err();
         assert_eq!(error.to_string(), "connection closed 2 bytes into a frame of 4");

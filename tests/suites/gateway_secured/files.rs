@@ -56,7 +56,7 @@ fn invalid(running: &Running<'_>) -> anyhow::Result<()> {
     ["one", "two"].iter().try_for_each(|name| fs::remove_file(running.login_file(name)))?;
     soon(|| {
         let page = running.page("/status.json")?;
-        ensure!(!page.contains("one.properties") && !page.contains("two.properties"), "{page}");
+        ensure!(!page.contains(".properties"), "{page}");
         Ok(())
     })
 }
