@@ -4,16 +4,16 @@
 //! `VERBATIM_SEED` runs one sequence, and `VERBATIM_RUNS` that many from this seed or from 0.
 #![expect(clippy::indexing_slicing, reason = "the steps name only partitions and gateways that exist")]
 
-mod cases;
+pub(crate) mod cases;
 mod classic;
-mod client;
+pub(crate) mod client;
 mod consumer;
 mod permitted;
 mod producer;
 mod rig;
 mod run;
 mod steps;
-mod topics;
+pub(crate) mod topics;
 mod transactor;
 
 use anyhow::{anyhow, ensure};

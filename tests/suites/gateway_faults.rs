@@ -1,14 +1,14 @@
 //! Gateways and brokers fail under load while the rule is swapped. No acknowledged record is lost, repeated or unjudged.
 //! The one exception is a defect of librdkafka: see [`load::MAY_REPEAT`].
 
-mod application;
+pub(crate) mod application;
 mod cases;
 mod faults;
 mod ledger;
-mod load;
+pub(crate) mod load;
 mod overtaking;
-mod rules;
-mod site;
+pub(crate) mod rules;
+pub(crate) mod site;
 
 use self::faults::Fault;
 use self::load::Load;
@@ -55,12 +55,6 @@ fn no_acknowledged_record_is_lost_repeated_or_unjudged() -> anyhow::Result<()> {
     })
 }
 
-#[test]
-#[ignore = "long: waits for leases to end"]
-fn writes_stop_if_the_topic_of_the_gateways_is_deleted() -> anyhow::Result<()> {
-    at_a_site(cases::writes_stop_without_the_deployments)
-}
-
 fn at_a_site(test: impl FnOnce(&mut Site) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let Some(mut site) = Site::start()? else { return Ok(()) };
     let result = cases::a_new_broker_gets_the_next_port(&mut site)
@@ -102,7 +96,7 @@ fn strike_and_swap(
 }
 
 /// Repeats a step in another thread until the work is done.
-fn repeat_during(
+pub(crate) fn repeat_during(
     interval: Duration,
     mut step: impl FnMut() -> anyhow::Result<()> + Send,
     work: impl FnOnce() -> anyhow::Result<()>,

@@ -6,7 +6,7 @@
 
 if [ $# = 0 ]; then
     status=0
-    for release in b022b56 329cb8dd; do
+    for release in b022b56 329cb8dd b0127c61; do
         sh "$0" "$release" || status=$?
     done
     exit "$status"

@@ -13,6 +13,7 @@ use serde::Serialize;
 use verbatim_admin::connect::{Side, reach};
 use verbatim_gateway::{Config, Gateway as Running};
 use verbatim_modules::Modules;
+use verbatim_protocol::names::first_of;
 
 use super::budgets::Budgets;
 use super::client::GlobalOptions;
@@ -34,6 +35,9 @@ pub(super) struct Gateway {
     /// Only check the options and their files, and that each cluster lets the gateway log in; open no port and create no topic
     #[arg(long)]
     dry_run: bool,
+    /// After a loss in the topic __verbatim_gateway, let gateways serve again with the rules that are left; this command itself exits
+    #[arg(long, conflicts_with = "dry_run")]
+    accept_lost_state: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -52,7 +56,12 @@ impl Gateway {
         let options = self.options.or(file);
         let remote = options.remote()?;
         let settings = options.config(cluster.cluster())?;
-        let modules = Arc::new(Modules::open(&self.budgets.or(budgets).config(None)?)?);
+        let mut modules = self.budgets.or(budgets).config(None)?;
+        if self.accept_lost_state {
+            return super::block_on(accept_loss(&settings, output));
+        }
+        modules.cache = super::module::cache().filter(|_| !self.dry_run);
+        let modules = Arc::new(Modules::open(&modules)?);
         if self.dry_run {
             return super::block_on(check(&settings, output));
         }
@@ -73,6 +82,20 @@ async fn check(config: &Config, output: Output) -> anyhow::Result<()> {
     output.write("checked", &serde_json::json!({ "started": false }), || text.to_owned())
 }
 
+async fn accept_loss(config: &Config, output: Output) -> anyhow::Result<()> {
+    reach(&config.cluster.own, Side::CLUSTER).await?;
+    let (cluster, topics) =
+        verbatim_gateway::accept_loss(config).await.context("cannot accept the lost state")?;
+    let rules = match topics.len() {
+        0 => "no topic has a rule".to_owned(),
+        count => format!("only these topics have rules: {}", first_of(&topics, count)),
+    };
+    let text = format!(
+        "gateways may serve {cluster} again, and {rules}; start one for it that no client can reach, deploy any missing rules, and then start the others"
+    );
+    output.write("accepted", &serde_json::json!({ "cluster": cluster, "topics": topics }), || text)
+}
+
 /// The description that is printed after the start.
 #[derive(Serialize)]
 struct Started {
@@ -81,6 +104,9 @@ struct Started {
     cluster: String,
     /// The port for each broker id.
     brokers: BTreeMap<i32, u16>,
+    /// The same for the further ids of the other cluster.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    other_brokers: BTreeMap<i32, u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics_listen: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -116,6 +142,11 @@ async fn serve(
             version: crate::VERSION,
             listen,
             cluster: gateway.cluster(),
+            other_brokers: gateway
+                .other_ports()
+                .into_iter()
+                .filter(|(id, _)| !brokers.contains_key(id))
+                .collect(),
             brokers,
             metrics_listen,
             control_listen: control.remote,
@@ -136,9 +167,13 @@ async fn serve(
 impl Started {
     fn line(&self) -> String {
         let brokers = self.brokers.iter().map(|(id, port)| format!("broker {id} on port {port}"));
+        let later = self
+            .other_brokers
+            .iter()
+            .map(|(id, port)| format!("broker {id} of the other cluster on port {port}"));
         let others = [("metrics", self.metrics_listen), ("control", self.control_listen)];
         let others = others.into_iter().filter_map(|(name, address)| Some(format!("{name} {}", address?)));
-        let parts = Vec::from_iter(brokers.chain(others)).join(", ");
+        let parts = Vec::from_iter(brokers.chain(later).chain(others)).join(", ");
         format!("verbatim {} forwards {} to {}: {parts}", self.version, self.listen, self.cluster)
     }
 }

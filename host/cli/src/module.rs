@@ -113,7 +113,7 @@ fn load(file: &Path, bytes: &[u8], budgets: Budgets) -> anyhow::Result<Loaded> {
 }
 
 /// Returns the folder for compiled modules in the user's cache.
-fn cache() -> Option<PathBuf> {
+pub(super) fn cache() -> Option<PathBuf> {
     let folder = |name| env::var_os(name).map(PathBuf::from).filter(|folder| folder.is_absolute());
     Some(folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?.join("verbatim/compiled"))
 }

@@ -39,9 +39,20 @@ pub async fn read<T: Changes>(
     partition: &Partition,
     from: Position,
 ) -> Result<Read<T>, ClusterError> {
+    read_below(cluster, partition, from, None).await
+}
+
+/// Reads the records from a position up to this end, or else up to the high watermark.
+#[doc(hidden)]
+pub async fn read_below<T: Changes>(
+    cluster: &Cluster,
+    partition: &Partition,
+    from: Position,
+    end: Option<i64>,
+) -> Result<Read<T>, ClusterError> {
     let mut start = 0;
     loop {
-        let stop = match read_above(cluster, partition, start, from).await {
+        let stop = match read_above(cluster, partition, (start, end), from).await {
             Ok(read) => return Ok(read),
             Err(stop) => stop,
         };
@@ -62,13 +73,16 @@ pub async fn read<T: Changes>(
 async fn read_above<T: Changes>(
     cluster: &Cluster,
     partition: &Partition,
-    start: i64,
+    (start, end): (i64, Option<i64>),
     from: Position,
 ) -> Result<Read<T>, Stop> {
     let damaged =
         |reason| Stop::Failed(ClusterError::Contradictory(format!("topic {}: {reason}", partition.topic)));
     let topic_id = cluster.partition(partition, false).await.map_err(Stop::Failed)?.topic_id;
-    let end = offset(cluster, partition, At::Latest).await.map_err(Stop::Failed)?;
+    let end = match end {
+        Some(end) => end,
+        None => offset(cluster, partition, At::Latest).await.map_err(Stop::Failed)?,
+    };
     let is_whole = topic_id != from.topic_id || !(start..=end).contains(&from.offset);
     let mut scan = Scan::new(cluster, partition, if is_whole { start } else { from.offset }..end);
     let mut changes = T::default();

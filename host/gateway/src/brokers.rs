@@ -105,14 +105,18 @@ impl Brokers {
         state.slots.clone()
     }
 
-    /// Opens the ports that are missing.
-    pub(crate) fn open_ports(&self) -> anyhow::Result<()> {
+    /// Opens the ports that are missing. Fails if a running broker of this cluster gets none.
+    pub(crate) fn open_ports(&self, role: Role) -> anyhow::Result<()> {
         let state = &mut *self.state();
         let opened = Vec::from_iter(state.slots.clone().into_iter().map(|(slot, id)| {
-            let remedy = "each broker needs one of the ports after that of --listen";
-            self.open_slot(state, slot)
-                .with_context(|| format!("{remedy}, but broker {id} gets none"))
-                .map(drop)
+            let (opened, remedy) =
+                (self.open_slot(state, slot), "each broker needs one of the ports after that of --listen");
+            match state.nodes.get(&(role, id)).filter(|node| node.is_running) {
+                Some(Node { address, .. }) => opened
+                    .map(drop)
+                    .with_context(|| format!("{remedy}, but broker {id} gets none (it runs at {address})")),
+                None => Ok(()),
+            }
         }));
         opened.into_iter().collect()
     }
@@ -172,6 +176,12 @@ impl Brokers {
         let first = state.turn.checked_rem(running.len()).unwrap_or(0);
         running.rotate_left(first);
         running
+    }
+
+    /// Returns the id and the port of each running broker.
+    pub(crate) fn ports(&self, role: Role) -> Vec<(i32, u16)> {
+        let running = self.status(role).into_iter().filter(|broker| broker.is_running);
+        running.filter_map(|broker| Some((broker.id, broker.port?))).collect()
     }
 
     pub(crate) fn status(&self, role: Role) -> Vec<BrokerStatus> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 use verbatim_broker::properties::{DEFAULT_MODULE, selects};
 use verbatim_broker::{Distribution, Previous, TopicKeys, check_module_limits};
 use verbatim_client::cluster::{self, At, Partition, PartitionInfo};
@@ -18,15 +19,17 @@ use verbatim_engine::Module;
 use verbatim_modules::forwarded::{DROPS, Selection, topic_id};
 use verbatim_modules::site::{Edit, Properties, Site};
 use verbatim_modules::{Requester, StoreError, Topics};
-use verbatim_switch::{Era, Stage};
+use verbatim_protocol::names::GATEWAYS_TOPIC as TOPIC;
+use verbatim_switch::{Entry, Era, Stage};
 
 use crate::shared::Shared;
 use crate::side::Side;
-use crate::store::{Entry, TOPIC};
 
 /// How many of a partition's latest offsets a rule is tried on, and how they are read.
 const SAMPLE_OFFSETS: i64 = 20;
 const SAMPLE: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 256 << 10, read_committed: false };
+/// The time for which a command waits for the copy of the rules at the other cluster.
+const COPY_MAX: Duration = Duration::from_secs(5);
 
 /// The view of one command.
 pub(crate) struct Deployments {
@@ -40,7 +43,7 @@ pub(crate) struct Deployments {
 impl Deployments {
     pub(crate) fn read(shared: Arc<Shared>, runtime: Handle) -> anyhow::Result<Self> {
         let era = shared.switch.gate.era();
-        runtime.block_on(shared.side(&era).store.sync())?;
+        runtime.block_on(shared.side(&era).read_table())?;
         let topics = runtime.block_on(shared.side(&era).cluster.topics(cluster::Topics::All));
         let topics =
             topics.map_err(|error| anyhow!("cannot list the topics of the cluster: {}", error.cause()))?;
@@ -68,7 +71,7 @@ impl Deployments {
             Ok(())
         };
         check().await?;
-        self.side().store.write(entries).await?;
+        self.era.site.write(entries).await?;
         check().await
     }
 
@@ -84,23 +87,37 @@ impl Deployments {
         Ok(cluster.fetch_once(&partition, from, leader.leader_epoch, SAMPLE).await?.batches)
     }
 
+    async fn confirm(&self, module: Option<&str>, requester: &dyn Requester) -> anyhow::Result<()> {
+        confirmation::wait(self.side(), module, requester)
+            .await
+            .context("the change is recorded, but not complete")?;
+        if let Err(error) =
+            timeout(COPY_MAX, self.shared.switch.copy_rules()).await.map_err(Into::into).flatten()
+        {
+            requester.report(format!(
+                "the copy of the rules at --target is not current yet; the gateways keep trying: {error:#}"
+            ));
+        }
+        Ok(())
+    }
+
     async fn change(
         &self,
         name: &str,
         change: &Distribution,
         requester: &dyn Requester,
     ) -> anyhow::Result<()> {
-        let (store, recorded) = (&self.side().store, "the change is recorded, but not complete");
+        let side = self.side();
         if matches!(change, Distribution::Confirm) {
-            return confirmation::wait(store, None, requester).await.context(recorded);
+            return self.confirm(None, requester).await;
         }
-        let (id, entries) = store.sync().await?.modules.changing(name, change);
+        let (id, entries) = side.read_table().await?.modules.changing(name, change);
         for entry in entries {
             self.write(&[entry]).await?;
         }
         requester.report("waiting for all gateways of the cluster".to_owned());
-        confirmation::wait(store, Some(name), requester).await.context(recorded)?;
-        let is_same = store.table().modules.deployments.get(name).map(|deployed| &deployed.id) == id.as_ref();
+        self.confirm(Some(name), requester).await?;
+        let is_same = side.table().modules.deployments.get(name).map(|deployed| &deployed.id) == id.as_ref();
         ensure!(is_same, "another command has changed the module meanwhile: see `verbatim module status`");
         Ok(())
     }
@@ -108,7 +125,7 @@ impl Deployments {
 
 impl Topics for Deployments {
     fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
-        let topics = self.side().store.table().topics().into_iter();
+        let topics = self.side().table().topics().into_iter();
         topics
             .filter(|(_, properties)| !exact && selects(properties, module))
             .map(|(topic, _)| topic)
@@ -116,7 +133,7 @@ impl Topics for Deployments {
     }
 
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
-        let topics = self.side().store.table().topics().into_iter();
+        let topics = self.side().table().topics().into_iter();
         topics
             .filter_map(|(topic, properties)| {
                 Selection::new(properties).ok()?.keys(&topic, &self.shared.modules, (module, described))
@@ -139,7 +156,7 @@ impl Site for Deployments {
         self.partitions
             .keys()
             .map(|topic| (topic.clone(), Properties::new()))
-            .chain(self.side().store.table().topics())
+            .chain(self.side().table().topics())
             .collect()
     }
 
@@ -148,7 +165,7 @@ impl Site for Deployments {
     }
 
     fn is_distributed(&self, name: &str) -> bool {
-        let table = self.side().store.table();
+        let table = self.side().table();
         name == DEFAULT_MODULE || table.modules.deployments.contains_key(name)
     }
 
@@ -190,7 +207,7 @@ impl Site for Deployments {
     }
 
     fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {
-        let table = self.side().store.table();
+        let table = self.side().table();
         let mut properties = table.properties(topic);
         edit(&mut properties)?;
         let entries = if validate_only { Vec::new() } else { table.changing(topic, &properties) };
@@ -198,7 +215,7 @@ impl Site for Deployments {
     }
 
     fn previous(&self, name: &str) -> Result<Previous, StoreError> {
-        Ok(self.runtime.block_on(self.side().store.sync()).map_err(of_gateways)?.modules.previous(name))
+        Ok(self.runtime.block_on(self.side().read_table()).map_err(of_gateways)?.modules.previous(name))
     }
 
     fn distribute(

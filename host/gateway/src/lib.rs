@@ -3,8 +3,9 @@
 //!
 //! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
 //! - `brokers` gives each broker a port, and `versions` decides which requests are offered.
-//! - `produce` applies the `rules`, which the `follower` reads from the `store` that all gateways of a cluster share.
-//! - `deployments` writes to that store on behalf of the `module` commands.
+//! - `produce` applies the `rules`, which the `follower` takes from the `table` that all gateways of a cluster share.
+//! - `withheld` keeps clients from changing the topic of that table.
+//! - `deployments` writes to that table on behalf of the `module` commands.
 //! - `switching` prepares a live migration from one `side` to the other, and `translation` hides it from the clients.
 
 mod brokers;
@@ -22,11 +23,12 @@ mod produce;
 mod rules;
 mod shared;
 mod side;
-mod store;
 mod switching;
+mod table;
 mod translation;
 mod upstream;
 mod versions;
+mod withheld;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +41,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use verbatim_modules::{Modules, Topics};
 use verbatim_monitor::Endpoint;
 use verbatim_net::server::{Server, Simulated};
-use verbatim_switch::Participant;
+use verbatim_switch::{Participant, Site};
 
 use brokers::Brokers;
 pub use config::{Access, Config};
@@ -47,9 +49,21 @@ use deployments::Deployments;
 use follower::Follower;
 pub use logins::Logins;
 use shared::Shared;
+use table::Table;
 
 /// The time for which a gateway tries to tell the others that it has ended.
 const LEAVE_MAX: Duration = Duration::from_secs(3);
+
+/// Lets gateways serve a cluster whose topic has lost records. Returns its addresses, and the topics that still have rules.
+///
+/// # Errors
+/// A cluster or its topic of the gateways cannot be used.
+pub async fn accept_loss(config: &Config) -> anyhow::Result<(String, Vec<String>)> {
+    let open = |access: &Access| Site::new(&side::own_config(&access.own));
+    let (bootstrap, target) = (open(&config.cluster), config.target.as_ref().map(open));
+    let site = bootstrap.accept_loss(target.as_ref()).await?;
+    Ok((site.address(), Table::new(site.settings(0).unwrap_or_default()).topics().into_keys().collect()))
+}
 
 /// A running gateway.
 pub struct Gateway {
@@ -101,13 +115,21 @@ impl Gateway {
         switching::prepare(&shared).await?;
         let (mut following, participant) = (JoinSet::new(), Arc::clone(&shared));
         following.spawn(switching::keep_describing(Arc::clone(&shared)));
-        following.spawn(async move { match participant.switch.run().await {} });
-        if shared.target.is_some() {
+        following.spawn(async move {
+            let mut follower = Follower::default();
+            match participant.switch.run(&mut || follower.apply(&participant)).await {}
+        });
+        let started = async {
             switching::until_routed(&shared).await?;
+            follower::follow_brokers(&shared).await
+        };
+        if let Err(error) = started.await {
+            following.shutdown().await;
+            // Otherwise the next deployment waits for its lease.
+            _ = tokio::time::timeout(LEAVE_MAX, shared.switch.leave()).await;
+            return Err(error);
         }
-        follower::follow_brokers(&shared).await?;
-        following.spawn(Follower::start(Arc::clone(&shared)).await?.run());
-        switching::until_routed(&shared).await?;
+        following.spawn(follower::keep_storing_ports(Arc::clone(&shared)));
         following.spawn(switching::keep_looking(Arc::clone(&shared)));
         following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
         let (stop, stopped) = oneshot::channel();
@@ -145,13 +167,14 @@ impl Gateway {
     /// Returns the id of each running broker, and the port on which the gateway listens for it.
     #[must_use]
     pub fn ports(&self) -> Vec<(i32, u16)> {
-        let all = self
-            .shared
-            .brokers
-            .status(self.shared.active().role)
-            .into_iter()
-            .filter(|broker| broker.is_running);
-        all.filter_map(|broker| Some((broker.id, broker.port?))).collect()
+        self.shared.brokers.ports(self.shared.active().role)
+    }
+
+    /// Returns the same for the other cluster, as far as it has answered.
+    #[must_use]
+    pub fn other_ports(&self) -> Vec<(i32, u16)> {
+        let other = self.shared.other_side(&self.shared.switch.gate.era());
+        other.map_or_else(Vec::new, |side| self.shared.brokers.ports(side.role))
     }
 
     /// Returns a function that reads the topics for one command of [`Modules`]. It blocks the thread.
@@ -166,7 +189,7 @@ impl Gateway {
         drop(self.stop);
         _ = self.serving.await;
         self.following.shutdown().await;
-        if !matches!(tokio::time::timeout(LEAVE_MAX, follower::leave(&self.shared)).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(LEAVE_MAX, self.shared.switch.leave()).await, Ok(Ok(()))) {
             tracing::warn!(
                 "cannot tell the other gateways: the next deployment will wait for this gateway's lease to end"
             );

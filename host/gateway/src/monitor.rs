@@ -5,15 +5,13 @@ use std::fmt;
 use serde_json::json;
 use verbatim_broker::properties::{MODULE, rules};
 use verbatim_monitor::{
-    Family, Health, Kind, Listed, MetricsSource as _, MetricsWriter, PROBLEMS, Problem, Section, Site,
+    Family, Health, Kind, Listed, MetricsSource as _, MetricsWriter, PROBLEMS, Section, Site,
 };
 
 use crate::shared::Shared;
 use crate::side::Side;
-use crate::store::TOPIC;
 
 const LISTED_MAX: usize = 200;
-const NO_LEASE: &str = "no writes are forwarded, because the gateway has not read the current rules";
 
 const CONNECTIONS: Family = Family {
     name: "verbatim_gateway_connections",
@@ -58,21 +56,10 @@ const LEASE: Family = Family {
     help: "Time for which the gateway still forwards writes without reading the deployments again.",
 };
 
-impl Shared {
-    fn all_problems(&self) -> Vec<Problem> {
-        let stopped = self.rules.left().is_zero().then(|| Problem {
-            subject: "writes".to_owned(),
-            problem: NO_LEASE.to_owned(),
-            remedy: format!("Check that the gateway can read and write the topic {TOPIC}. At its start, wait until it has loaded the modules."),
-        });
-        stopped.into_iter().chain(self.problems.all()).collect()
-    }
-}
-
 impl Site for Shared {
     fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let counters = &self.counters;
-        out.one(&PROBLEMS, self.all_problems().len().try_into().ok())?;
+        out.one(&PROBLEMS, self.problems.all().len().try_into().ok())?;
         out.one(&CONNECTIONS, Some(counters.connections()))?;
         out.one(&REFUSED, Some(counters.refused_connections.get()))?;
         out.one(&REQUESTS, Some(counters.requests.get()))?;
@@ -97,13 +84,13 @@ impl Site for Shared {
                 .try_into()
                 .ok(),
         )?;
-        out.one(&LEASE, Some(self.rules.left().as_secs()))?;
+        out.one(&LEASE, Some(self.switch.gate.lease_left().as_secs()))?;
         self.modules.write(out)
     }
 
     fn sections(&self) -> serde_json::Result<Vec<Section>> {
         let era = self.switch.gate.era();
-        let topics = self.active().store.table().topics().into_iter().map(|(topic, properties)| {
+        let topics = self.active().table().topics().into_iter().map(|(topic, properties)| {
             let modules = Vec::from_iter(
                 properties.get(MODULE).map(String::as_str).into_iter().chain(rules(&properties)),
             );
@@ -123,15 +110,15 @@ impl Site for Shared {
             "brokers": Listed::new(self.brokers.status(self.active().role), LISTED_MAX),
             "topics": Listed::new(topics, LISTED_MAX),
         });
-        let own = Section { name: "gateway", content, problems: self.all_problems() };
+        let own = Section { name: "gateway", content, problems: self.problems.all() };
         Ok([own].into_iter().chain(self.modules.section()).collect())
     }
 
     fn ready(&self) -> Health {
-        match (*self.is_serving.borrow(), self.rules.left().is_zero() || !self.switch.gate.has_lease()) {
+        match (*self.is_serving.borrow(), self.switch.obstacle()) {
             (false, _) => Health::bad("the gateway is starting or stopping\n".to_owned()),
-            (true, true) => Health::bad(format!("{NO_LEASE}\n")),
-            (true, false) => Health::good("ok"),
+            (true, Some(why)) => Health::bad(format!("{}\n", self.stopped(&why))),
+            (true, None) => Health::good("ok"),
         }
     }
 }

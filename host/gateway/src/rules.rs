@@ -1,25 +1,19 @@
-//! The rules in force, and the lease that limits their age.
-//!
-//! A gateway forwards writes only for [`LEASE`] after it has found its rules to be current. A deployment waits until each gateway has confirmed
-//! it, or for this time. Afterwards, not even a gateway that was paused or cut off judges a new request by the old rules.
+//! The rules in force.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use verbatim_modules::forwarded::{Refusal, Selection};
 use verbatim_protocol::ErrorCode;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-use crate::store::{Missing, TOPIC, Table};
+use crate::table::{Missing, Table};
 
-/// Longer than the election of a new leader for the topic of the gateways.
-pub(crate) const LEASE: Duration = Duration::from_secs(30);
-/// The time for which a write waits for a new lease.
-const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The minimum time between two lines in the log about the refusals of one topic.
+/// The minimum time between two lines in the log about one reason of a topic's refusals, and the most reasons in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const REASONS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Rules {
@@ -29,7 +23,7 @@ pub(crate) struct Rules {
 pub(crate) struct TopicRules {
     /// The modules, or the error of all writes.
     pub(crate) selection: Result<Selection, Refusal>,
-    logged: Mutex<Option<Instant>>,
+    logged: Mutex<BTreeMap<(i16, String), Instant>>,
 }
 
 impl Rules {
@@ -44,7 +38,7 @@ impl Rules {
             Ok(selection)
         };
         let own = (
-            TOPIC.to_owned(),
+            GATEWAYS_TOPIC.to_owned(),
             Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, "only gateways write to this topic")),
         );
         let topics =
@@ -60,54 +54,33 @@ impl Rules {
 impl TopicRules {
     /// Logs a refusal, because some clients do not show its text.
     pub(crate) fn log(&self, topic: &str, refusal: &Refusal) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        if logged.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
-            return tracing::debug!(topic, reason = refusal.text, "refused a write");
+        match self.is_due(refusal) {
+            true => tracing::warn!(topic, reason = refusal.text, "refused a write"),
+            false => tracing::debug!(topic, reason = refusal.text, "refused a write"),
         }
-        *logged = Some(Instant::now());
-        tracing::warn!(topic, reason = refusal.text, "refused a write");
+    }
+
+    fn is_due(&self, refusal: &Refusal) -> bool {
+        // Offsets and sizes do not make another reason.
+        let reason = (refusal.code, refusal.text.replace(|one: char| one.is_ascii_digit(), ""));
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+        let is_due = logged.len() < REASONS_MAX && !logged.contains_key(&reason);
+        logged.extend(is_due.then(|| (reason, Instant::now())));
+        is_due
     }
 }
 
-#[derive(Default)]
-pub(crate) struct Leased(watch::Sender<Lease>);
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-#[derive(Default)]
-struct Lease {
-    rules: Arc<Rules>,
-    /// The era whose cluster has given it.
-    era: u16,
-    ends: Option<Instant>,
-}
-
-impl Lease {
-    fn left(&self) -> Duration {
-        self.ends.map_or(Duration::ZERO, |ends| ends.saturating_duration_since(Instant::now()))
-    }
-}
-
-impl Leased {
-    pub(crate) fn replace(&self, rules: Rules) {
-        self.0.send_modify(|lease| lease.rules = Arc::new(rules));
-    }
-
-    pub(crate) fn renew(&self, era: u16, from: Instant) {
-        self.0.send_modify(|lease| (lease.era, lease.ends) = (era, Some(from + LEASE)));
-    }
-
-    pub(crate) fn era(&self) -> u16 {
-        self.0.borrow().era
-    }
-
-    pub(crate) fn left(&self) -> Duration {
-        self.0.borrow().left()
-    }
-
-    /// Returns the rules for a request that has arrived, unless the lease is not renewed in time.
-    pub(crate) async fn current(&self, era: u16) -> Option<Arc<Rules>> {
-        let mut leases = self.0.subscribe();
-        let lease =
-            timeout(WAIT_MAX, leases.wait_for(|lease| lease.era == era && !lease.left().is_zero())).await;
-        Some(Arc::clone(&lease.ok()?.ok()?.rules))
+    #[test]
+    fn the_first_refusal_of_each_reason_is_logged() {
+        let rules = TopicRules { selection: Err(Refusal::retriable("")), logged: Mutex::default() };
+        let due = ["record 1 has no id", "record 27 has no id", "record 1 is not JSON"];
+        assert_eq!(due.map(|text| rules.is_due(&Refusal::retriable(text))), [true, false, true]);
+        let many = (0..100).filter(|length| rules.is_due(&Refusal::retriable("x".repeat(*length))));
+        assert_eq!(many.count(), REASONS_MAX - 2);
     }
 }

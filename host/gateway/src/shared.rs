@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use uuid::Uuid;
 use verbatim_modules::Modules;
 use verbatim_modules::forwarded::Admission;
 use verbatim_net::server;
@@ -15,12 +14,10 @@ use crate::config::{Config, Role};
 use crate::continued::Continued;
 use crate::counters::Counters;
 use crate::problems::Problems;
-use crate::rules::Leased;
+use crate::rules::Rules;
 use crate::side::Side;
 
 pub(crate) struct Shared {
-    /// Differs for each start.
-    pub(crate) id: Uuid,
     /// Names the gateway in the messages of commands.
     pub(crate) address: String,
     pub(crate) limits: server::Config,
@@ -32,7 +29,7 @@ pub(crate) struct Shared {
     pub(crate) clients: Clients,
     pub(crate) modules: Arc<Modules>,
     pub(crate) admission: Arc<Admission>,
-    pub(crate) rules: Leased,
+    pub(crate) rules: watch::Sender<Arc<Rules>>,
     pub(crate) counters: Counters,
     pub(crate) problems: Problems,
     pub(crate) is_serving: watch::Sender<bool>,
@@ -48,11 +45,10 @@ impl Shared {
             config.target.map(|access| Side::new(Role::Target, access)),
         );
         Self {
-            id: Uuid::new_v4(),
             switch: Participant::new(
                 address.clone(),
-                &bootstrap.config,
-                target.as_ref().map(|target| &target.config),
+                Arc::clone(&bootstrap.site),
+                target.as_ref().map(|target| Arc::clone(&target.site)),
             ),
             address,
             limits: config.limits,
@@ -63,7 +59,7 @@ impl Shared {
             clients: Clients::default(),
             admission: Admission::new(Arc::clone(&modules)),
             modules,
-            rules: Leased::default(),
+            rules: watch::Sender::default(),
             counters: Counters::default(),
             problems: Problems::default(),
             is_serving: watch::Sender::new(false),
@@ -85,6 +81,12 @@ impl Shared {
 
     pub(crate) fn sides(&self) -> impl Iterator<Item = &Side> {
         [&self.bootstrap].into_iter().chain(&self.target)
+    }
+
+    /// Describes what clients notice of a gateway without a lease.
+    pub(crate) fn stopped(&self, reason: &str) -> String {
+        let requests = if self.translates(&self.switch.gate.era()) { "requests" } else { "writes" };
+        format!("no {requests} are forwarded: {reason}")
     }
 
     /// Returns true if the clients have been switched, or can be.

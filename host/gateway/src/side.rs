@@ -1,12 +1,16 @@
 //! One of the clusters that a gateway can forward to.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use anyhow::ensure;
 use verbatim_client::cluster::{Cluster, ClusterConfig};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_switch::Site;
 
 use crate::config::{Access, Role};
 use crate::logins::Logins;
-use crate::store::Store;
+use crate::table::Table;
 use crate::versions::Asked;
 
 /// The time limit of the gateway's own requests. A frozen broker must not use up the lease.
@@ -14,23 +18,55 @@ const RESPONSE_MAX: Duration = Duration::from_secs(4);
 
 pub(crate) struct Side {
     pub(crate) role: Role,
-    pub(crate) config: ClusterConfig,
-    /// For the gateway's own questions. It has other connections than the store, and gives up sooner.
+    /// For the gateway's own questions. It has other connections than the site, and gives up sooner.
     pub(crate) cluster: Cluster,
-    pub(crate) store: Store,
+    pub(crate) site: Arc<Site>,
+    table: Mutex<Arc<Table>>,
     pub(crate) versions: Asked,
     pub(crate) logins: Logins,
 }
 
 impl Side {
-    pub(crate) fn new(role: Role, Access { own: mut config, logins }: Access) -> Self {
-        "verbatim-gateway".clone_into(&mut config.client.client_id);
-        config.client.answer_max = RESPONSE_MAX;
-        let cluster = Cluster::new(ClusterConfig { attempts_max: 2, ..config.clone() });
-        Self { role, cluster, store: Store::new(config.clone()), config, versions: Asked::default(), logins }
+    pub(crate) fn new(role: Role, Access { own, logins }: Access) -> Self {
+        let config = own_config(&own);
+        let (site, cluster) =
+            (Arc::new(Site::new(&config)), Cluster::new(ClusterConfig { attempts_max: 2, ..config }));
+        Self { role, cluster, site, table: Mutex::default(), versions: Asked::default(), logins }
     }
 
     pub(crate) fn address(&self) -> String {
-        self.config.bootstrap.join(",")
+        self.site.address()
     }
+
+    /// Returns the rules and ports as they were read last.
+    pub(crate) fn table(&self) -> Arc<Table> {
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(settings) = self.site.settings(table.changes) {
+            *table = Arc::new(Table::new(settings));
+        }
+        Arc::clone(&table)
+    }
+
+    /// Returns the same, unless a later release has written them.
+    pub(crate) fn known_table(&self) -> anyhow::Result<Arc<Table>> {
+        let table = self.table();
+        ensure!(
+            table.has_known_format(),
+            "the topic {GATEWAYS_TOPIC} needs a later release of Verbatim: upgrade this gateway"
+        );
+        Ok(table)
+    }
+
+    /// Returns them with all records that were acknowledged before this call.
+    pub(crate) async fn read_table(&self) -> anyhow::Result<Arc<Table>> {
+        self.site.read_route().await.and_then(|_| self.known_table())
+    }
+}
+
+/// Returns the settings for the gateway's own requests.
+pub(crate) fn own_config(given: &ClusterConfig) -> ClusterConfig {
+    let mut config = given.clone();
+    "verbatim-gateway".clone_into(&mut config.client.client_id);
+    config.client.answer_max = RESPONSE_MAX;
+    config
 }

@@ -5,43 +5,53 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use tokio::time::{Instant, sleep};
-use verbatim_switch::{Era, Login, Presence};
+use tokio::time::{Instant, sleep, timeout};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_switch::{Era, Login, Presence, Troubles};
 
 use crate::shared::Shared;
 use crate::side::Side;
-use crate::store::TOPIC;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which a starting gateway must find out which of two clusters the clients use.
 const START_MAX: Duration = Duration::from_secs(30);
+/// The time after which it goes on without a cluster that does not answer.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Prepares the topic of the gateways. With two clusters, one may be missing: the new one before a migration, or the old one after it.
 pub(crate) async fn prepare(shared: &Shared) -> anyhow::Result<()> {
-    let Some(target) = &shared.target else { return shared.bootstrap.store.prepare().await };
-    match tokio::join!(look_at(shared, &shared.bootstrap), look_at(shared, target)) {
-        (Err(error), Err(_)) => Err(error),
-        _ => Ok(()),
+    let Some(target) = &shared.target else { return shared.bootstrap.site.prepare().await };
+    let unless_silent = async |side: &Side| {
+        timeout(SILENCE_MAX, side.cluster.brokers()).await.ok()?.ok()?;
+        look_at(shared, side).await.ok()
+    };
+    if tokio::join!(unless_silent(&shared.bootstrap), unless_silent(target)) != (None, None) {
+        return Ok(());
     }
+    look_at_both(shared, target).await
 }
 
-/// Waits until the gateway knows where the clients belong.
+async fn look_at_both(shared: &Shared, target: &Side) -> anyhow::Result<()> {
+    let (first, second) = tokio::join!(look_at(shared, &shared.bootstrap), look_at(shared, target));
+    second.or(first)
+}
+
+/// Waits until the gateway knows where the clients belong, and has loaded its rules.
 pub(crate) async fn until_routed(shared: &Shared) -> anyhow::Result<()> {
     let (begun, mut prepared) = (Instant::now(), Instant::now());
     while !shared.switch.gate.has_lease() {
-        if let Some(failure) =
-            shared.switch.failure().filter(|_| shared.target.is_none() || begun.elapsed() > START_MAX)
-        {
-            bail!(failure);
+        match (shared.switch.troubles().failure, &shared.target) {
+            (Some(failure), target) if target.is_none() || begun.elapsed() > START_MAX => bail!(failure),
+            // A cluster that was missing at the start may lack the topic.
+            (Some(_), Some(target)) if prepared.elapsed() > 4 * INTERVAL => {
+                _ = timeout(START_MAX / 3, look_at_both(shared, target)).await;
+                prepared = Instant::now();
+            }
+            _ => sleep(INTERVAL / 20).await,
         }
-        // A cluster that was missing at the start may lack the topic.
-        if shared.target.is_some() && shared.switch.failure().is_some() && prepared.elapsed() > 4 * INTERVAL {
-            _ = prepare(shared).await;
-            prepared = Instant::now();
-        }
-        sleep(INTERVAL / 20).await;
     }
-    Ok(())
+    // Only the other cluster may have been examined so far.
+    shared.active().site.prepare().await
 }
 
 /// Learns the brokers and the versions of a cluster.
@@ -50,15 +60,19 @@ async fn look_at(shared: &Shared, side: &Side) -> anyhow::Result<()> {
         let running = side.cluster.brokers().await.map_err(|error| anyhow!(error.cause()))?;
         shared.brokers.update(side.role, running);
         side.versions.ask_any(&side.cluster).await.map_err(|error| anyhow!(error.cause()))?;
-        side.store.prepare().await
+        side.site.prepare().await
     };
     looked.await.with_context(|| format!("cannot use {}", side.address()))
 }
 
 pub(crate) async fn keep_looking(shared: Arc<Shared>) {
     while let Some(other) = shared.other_side(&shared.switch.gate.era()) {
+        let looked = async {
+            look_at(&shared, other).await?;
+            shared.switch.copy_rules().await.context("the copy of the rules at --target is not current")
+        };
         let remedy = "Clients do not need it, but a live migration does. Correct its options, or restart the gateway with only the cluster in use.";
-        shared.problems.set("other cluster", look_at(&shared, other).await.err(), remedy);
+        shared.problems.set("other cluster", looked.await.err(), remedy);
         sleep(4 * INTERVAL).await;
     }
 }
@@ -66,22 +80,46 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
 /// Passes on what the switch must know of the gateway, and the other way round.
 pub(crate) async fn keep_describing(shared: Arc<Shared>) {
     loop {
-        let remedy = format!(
-            "Restore the gateway's access to the topic {TOPIC} and, during a cut-over, to the copies."
-        );
-        shared.problems.set("route", shared.switch.failure(), &remedy);
+        report_troubles(&shared);
         let era = shared.switch.gate.era();
         if let Some(there) = shared.other_side(&era) {
             shared.switch.describe(presence(&shared, &era, there));
             let problems = shared.switch.problems().into_iter().reduce(|all, one| format!("{all}; {one}"));
-            shared.problems.set(
-                "live migration",
-                problems,
-                "Correct this before the cut-over. The gateway checks it again by itself.",
-            );
+            let remedy = match era.number {
+                0 => "Correct this before the cut-over. The gateway checks it again by itself.",
+                _ => {
+                    "Only a further switch needs this. If none is planned, restart the gateway with only the cluster in use."
+                }
+            };
+            shared.problems.set("live migration", problems, remedy);
         }
         sleep(INTERVAL).await;
     }
+}
+
+fn report_troubles(shared: &Shared) {
+    let (problems, Troubles { failure, unregistered, unsettled, unsafe_topic }) =
+        (&shared.problems, shared.switch.troubles());
+    let obstacle = shared.switch.obstacle().filter(|_| *shared.is_serving.borrow());
+    let remedy = format!(
+        "Restore the gateway's access to the topic {GATEWAYS_TOPIC} and, during a cut-over, to the copies. After 30 seconds without it, all writes stop."
+    );
+    problems.set("route", failure.filter(|_| obstacle.is_none()).or(unsettled), &remedy);
+    problems.set(
+        "writes",
+        obstacle.map(|why| shared.stopped(&why)),
+        "Remove the cause. The gateway keeps trying.",
+    );
+    problems.set(
+        "registration",
+        unregistered.map(|why| format!("the gateway cannot write, so deployments and switches may fail: {why}")),
+        "Clients do not need this. Restore the in-sync replicas of the topic, or raise the quota of the gateway's own user.",
+    );
+    problems.set(
+        "cleanup.policy",
+        unsafe_topic,
+        "Correct it directly at the cluster, before records expire.",
+    );
 }
 
 fn presence(shared: &Shared, era: &Era, there: &Side) -> Presence {
@@ -99,7 +137,11 @@ fn presence(shared: &Shared, era: &Era, there: &Side) -> Presence {
     Presence {
         era: era.number,
         clients: shared.clients.all(),
+        connections: shared.counters.connections(),
         logins: logins.collect(),
-        problems: Vec::from_iter(unfit),
+        problems: unfit
+            .into_iter()
+            .chain(shared.brokers.open_ports(there.role).err().map(|error| format!("{error:#}")))
+            .collect(),
     }
 }

@@ -29,7 +29,7 @@ const SESSION_MIN: Duration = Duration::from_millis(1_100);
 /// The first version with the lifetime of a session.
 const SASL_VERSION: i16 = 1;
 
-pub(crate) const NO_LEASE: &str = "the gateway has not read its route in time";
+pub(crate) const NO_LEASE: &str = "the gateway has not read its rules and its route in time";
 
 pub(crate) struct Upstream<'a> {
     address: String,

@@ -16,6 +16,8 @@ pub struct ModulesConfig {
     /// The data folder, which stores the modules that were swapped in or deployed. Without it, modules cannot be changed,
     /// because a restart would undo that.
     pub data: Option<PathBuf>,
+    /// The folder for machine code if there is no data folder. Only this user may be able to write to it.
+    pub cache: Option<PathBuf>,
     /// Compiles each module again instead of keeping its machine code in the data folder.
     pub without_cache: bool,
     /// Compiles modules in a separate process with limits. Without it, they are compiled in this process, and their
@@ -39,11 +41,17 @@ impl ModulesConfig {
 
     /// Creates the engine for the data folder. Without compiled modules, starting takes longer, but has the same result.
     pub(super) fn own_engine(&self) -> Result<Engine, LoadError> {
-        let Some(data) = self.data.as_ref().filter(|_| !self.without_cache) else { return self.engine(None) };
-        // The engine creates the folder of compiled modules for this user only; its parent has the usual permissions.
-        // Errors are ignored because the next step reports them.
-        let _ = std::fs::create_dir_all(data.join(FOLDER));
-        self.engine(Some(&data.join(FOLDER).join(COMPILED))).or_else(|error| {
+        if self.without_cache {
+            return self.engine(None);
+        }
+        let own = self.data.as_ref().map(|data| data.join(FOLDER)).map(|modules| {
+            // The engine creates the folder of compiled modules for this user only; its parent has the usual permissions.
+            // Errors are ignored because the next step reports them.
+            let _ = std::fs::create_dir_all(&modules);
+            modules.join(COMPILED)
+        });
+        let Some(folder) = own.as_ref().or(self.cache.as_ref()) else { return self.engine(None) };
+        self.engine(Some(folder)).or_else(|error| {
             tracing::warn!(%error, "cannot keep compiled modules: they will be compiled at every start");
             self.engine(None)
         })

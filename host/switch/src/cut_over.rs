@@ -1,9 +1,9 @@
 //! The command's part in a switch. Each step can be dropped at any time: the gateways then end the attempt by themselves.
 
+mod abilities;
 mod findings;
 mod handing_over;
 mod holding;
-mod limits;
 mod next_handover;
 mod roll_call;
 
@@ -18,6 +18,7 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
+use self::abilities::Abilities;
 pub use self::findings::Findings;
 use crate::era::{Era, Settled};
 use crate::gate::only_while;
@@ -57,7 +58,7 @@ struct Progress {
 
 impl CutOver {
     pub fn new(source: &ClusterConfig, target: &ClusterConfig, hold: Duration) -> Self {
-        let [source, target] = [source, target].map(|config| Arc::new(Site::new(config, "")));
+        let [source, target] = [source, target].map(|config| Arc::new(Site::new(config)));
         Self { source, target, hold, progress: Mutex::default() }
     }
 
@@ -134,7 +135,10 @@ impl CutOver {
         let era = Era::of(&self.source, route)?;
         let survey = Survey::read(&era, scope).await?;
         let mut found = findings::of_clients(&survey, &era.handover, scope);
-        found.problems.extend(limits::exceeded(&survey, &limits::read(&self.target).await));
+        let (ours, theirs) =
+            tokio::join!(Abilities::read(&self.source, None), Abilities::read(&self.target, Some(&survey)));
+        found.problems.extend(theirs.lacking(&ours, &survey, reports));
+        found.notes.extend(theirs.differences(&ours));
         found.add_gateways(reports, self.target.id().await?);
         let moving = named(era.unsettled().iter().map(|moved| &moved.group.id));
         found

@@ -11,6 +11,7 @@ use verbatim_protocol::clock::now_ms;
 use crate::handover::Handover;
 use crate::route::Route;
 use crate::site::Site;
+use crate::stayed::Stayed;
 use crate::usage::Usage;
 
 pub(crate) const ERAS: &str = "switch/era/";
@@ -29,6 +30,7 @@ pub struct Era {
     /// The cluster's id for each topic id that clients know.
     pub topic_ids: BTreeMap<u128, u128>,
     pub usage: Usage,
+    pub stayed: Stayed,
     /// The id of the cluster that the clients have left.
     pub(crate) source: Option<String>,
     /// True if this process has served an earlier era, and so needs no other machine's clock to tell the age of this one.
@@ -57,6 +59,7 @@ impl Era {
             site: Arc::clone(site),
             topic_ids: handover.topic_ids.iter().map(|(real, known)| (*known, *real)).collect(),
             usage: Usage::new(Arc::clone(site)),
+            stayed: Stayed::new(handover.stayed.clone()),
             source: None,
             is_witnessed: false,
             begun: Instant::now(),

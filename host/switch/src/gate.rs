@@ -1,12 +1,16 @@
 //! Decides when a gateway may forward a request, and to which cluster.
 //!
-//! It does so only for [`LEASE`] after it has found its route to be current. The command waits for each gateway, or for this time.
+//! It does so only for [`LEASE`] after it has found its rules and its route to be current, and itself registered with both. A command
+//! waits for each registered gateway, or for this time.
+//!
+//! A gateway that cannot register has a provisional lease instead, which needs only reads. No deployment waits for it, so it reads
+//! again before each write. A switch waits for [`PROVISIONAL`] after its first step, from which on such a lease is not renewed.
 
 use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::era::Era;
@@ -14,19 +18,33 @@ use crate::mutant::Mutant;
 use crate::route::{Route, Stage};
 
 /// Longer than the election of a new leader for the topic of the gateways.
-pub(crate) const LEASE: Duration = Duration::from_secs(30);
+pub const LEASE: Duration = Duration::from_secs(30);
+pub(crate) const PROVISIONAL: Duration = Duration::from_secs(3);
 /// The interval at which a delayed request finds out whether another one has begun its transaction.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
-pub struct Gate(watch::Sender<State>);
+pub struct Gate {
+    state: watch::Sender<State>,
+    /// Asks for the next read of the topic before its time.
+    pub(crate) wants_read: Notify,
+}
+
+/// The result of a read that began at this time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Renewal {
+    Registered(Instant),
+    Provisional(Instant),
+}
 
 #[derive(Debug)]
 struct State {
     era: Arc<Era>,
     step: u64,
     stage: Stage,
-    lease_end: Option<Instant>,
+    /// The beginnings of the last reads that have given each kind of lease.
+    registered: Option<Instant>,
+    provisional: Option<Instant>,
     /// Counts the leases that did not follow another one without a break.
     lease: u64,
     /// Shared by the changes in flight that began in this step, and by those of earlier ones.
@@ -44,8 +62,17 @@ pub struct Pass {
 }
 
 impl State {
+    fn registered_left(&self) -> Duration {
+        self.registered.map_or(Duration::ZERO, |from| LEASE.saturating_sub(from.elapsed()))
+    }
+
+    fn left(&self) -> Duration {
+        let provisional = self.provisional.map(|from| PROVISIONAL.saturating_sub(from.elapsed()));
+        self.registered_left().max(provisional.unwrap_or_default())
+    }
+
     fn has_lease(&self) -> bool {
-        self.lease_end.is_some_and(|end| Instant::now() < end)
+        !self.left().is_zero()
     }
 
     fn pass(&self, changes: bool) -> Pass {
@@ -60,13 +87,24 @@ impl State {
 
 impl Gate {
     pub(crate) fn new(era: Arc<Era>) -> Self {
-        let (step, stage, lease_end, lease, in_flight, earlier) = Default::default();
-        Self(watch::Sender::new(State { era, step, stage, lease_end, lease, in_flight, earlier }))
+        let (step, stage, registered, provisional, lease, in_flight, earlier) = Default::default();
+        let state = State { era, step, stage, registered, provisional, lease, in_flight, earlier };
+        Self { state: watch::Sender::new(state), wants_read: Notify::new() }
+    }
+
+    /// Waits until the rules in force include each deployment that has succeeded before this call.
+    pub async fn until_current(&self) {
+        if self.state.borrow().registered_left().is_zero() {
+            let asked = Some(Instant::now());
+            self.wants_read.notify_one();
+            let is_current = |state: &State| !state.registered_left().is_zero() || state.provisional >= asked;
+            _ = self.state.subscribe().wait_for(is_current).await;
+        }
     }
 
     /// Waits until a request may be forwarded. Reads wait too, because the client may have seen later offsets through another gateway.
     pub async fn enter(&self, changes: bool) -> Pass {
-        let mut states = self.0.subscribe();
+        let mut states = self.state.subscribe();
         loop {
             if let Ok(state) =
                 states.wait_for(|state| state.stage < Stage::Holding && state.has_lease()).await
@@ -84,40 +122,50 @@ impl Gate {
                 return pass;
             }
             drop(pass);
-            _ = timeout(DRAIN_INTERVAL, self.0.subscribe().wait_for(|state| state.stage != Stage::Draining))
-                .await;
+            _ = timeout(
+                DRAIN_INTERVAL,
+                self.state.subscribe().wait_for(|state| state.stage != Stage::Draining),
+            )
+            .await;
         }
     }
 
     /// Returns false if the command may have gone on without this gateway. Neither the request nor its response may pass then.
     pub fn honors(&self, pass: &Pass) -> bool {
-        let state = self.0.borrow();
+        let state = self.state.borrow();
         state.lease == pass.lease && state.has_lease() || Mutant::IgnoredLease.is_active()
     }
 
     pub fn era(&self) -> Arc<Era> {
-        Arc::clone(&self.0.borrow().era)
+        Arc::clone(&self.state.borrow().era)
     }
 
     pub fn stage(&self) -> Stage {
-        self.0.borrow().stage
+        self.state.borrow().stage
     }
 
     pub fn has_lease(&self) -> bool {
-        self.0.borrow().has_lease()
+        self.state.borrow().has_lease()
+    }
+
+    /// Returns the time for which requests pass without a further read.
+    pub fn lease_left(&self) -> Duration {
+        self.state.borrow().left()
     }
 
     /// Waits for the end of an era.
     pub async fn after(&self, era: u16) {
-        _ = self.0.subscribe().wait_for(|state| state.era.number != era).await;
+        _ = self.state.subscribe().wait_for(|state| state.era.number != era).await;
     }
 
     pub(crate) fn begin(&self, era: Era) {
-        self.0.send_modify(|state| (state.era, state.lease_end) = (Arc::new(era), None));
+        self.state.send_modify(|state| {
+            (state.era, state.registered, state.provisional) = (Arc::new(era), None, None)
+        });
     }
 
     pub(crate) fn follow(&self, route: &Route) {
-        self.0.send_if_modified(|state| {
+        self.state.send_if_modified(|state| {
             let is_new = (state.step, state.stage) != (route.step, route.stage);
             if is_new {
                 state.earlier.retain(|changes| changes.strong_count() > 0);
@@ -128,16 +176,25 @@ impl Gate {
         });
     }
 
-    pub(crate) fn renew(&self, from: Instant) {
-        self.0.send_if_modified(|state| {
-            let is_new = !state.has_lease();
-            (state.lease, state.lease_end) = (state.lease + u64::from(is_new), Some(from + LEASE));
-            is_new
+    pub(crate) fn renew(&self, renewal: Renewal) {
+        self.state.send_if_modified(|state| {
+            let is_awaited = state.registered_left().is_zero();
+            state.lease += u64::from(!state.has_lease());
+            match renewal {
+                Renewal::Registered(from) => state.registered = Some(from),
+                Renewal::Provisional(from) => state.provisional = Some(from),
+            }
+            is_awaited
         });
     }
 
+    /// Ends the lease at once.
+    pub(crate) fn close(&self) {
+        self.state.send_modify(|state| (state.registered, state.provisional) = (None, None));
+    }
+
     pub(crate) fn is_drained(&self) -> bool {
-        self.0.borrow().earlier.iter().all(|changes| changes.strong_count() == 0)
+        self.state.borrow().earlier.iter().all(|changes| changes.strong_count() == 0)
             || Mutant::AlwaysDrained.is_active()
     }
 }
@@ -149,4 +206,50 @@ pub async fn only_while<T>(is_allowed: impl Fn() -> bool, work: impl Future<Outp
         |context| if is_allowed() { work.as_mut().poll(context).map(Some) } else { Poll::Ready(None) },
     )
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+    use verbatim_client::cluster::ClusterConfig;
+
+    use super::*;
+    use crate::handover::Handover;
+    use crate::site::Site;
+
+    fn gate() -> Gate {
+        let site = Arc::new(Site::new(&ClusterConfig::new(["127.0.0.1:1"])));
+        Gate::new(Arc::new(Era::new(&site, 0, Handover::default())))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_under_a_provisional_lease_needs_a_later_read() {
+        let (gate, earlier, moment) = (gate(), Instant::now(), Duration::from_millis(10));
+        gate.renew(Renewal::Provisional(earlier));
+        advance(moment).await;
+        let mut write = std::pin::pin!(gate.until_current());
+        assert!(timeout(moment, &mut write).await.is_err() && gate.has_lease());
+        assert!(timeout(moment, gate.wants_read.notified()).await.is_ok());
+        gate.renew(Renewal::Provisional(earlier));
+        assert!(timeout(moment, &mut write).await.is_err());
+        gate.renew(Renewal::Provisional(Instant::now()));
+        assert!(timeout(moment, &mut write).await.is_ok());
+        gate.renew(Renewal::Registered(earlier));
+        assert!(timeout(moment, gate.until_current()).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pass_ends_with_a_break_of_the_lease() {
+        let gate = gate();
+        gate.renew(Renewal::Registered(Instant::now()));
+        let pass = gate.enter(true).await;
+        advance(LEASE - PROVISIONAL / 2).await;
+        gate.renew(Renewal::Provisional(Instant::now()));
+        advance(PROVISIONAL / 3 * 2).await;
+        assert!(gate.honors(&pass));
+        advance(PROVISIONAL / 3).await;
+        assert!(!gate.honors(&pass));
+        gate.renew(Renewal::Registered(Instant::now()));
+        assert!(gate.has_lease() && !gate.honors(&pass));
+    }
 }

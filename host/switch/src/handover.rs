@@ -1,6 +1,6 @@
 //! What running clients know of the cluster that they have left, and what corresponds to it in the next one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ pub struct Handover {
     pub transactors: BTreeMap<String, Transactor>,
     /// The groups with members, sorted by id.
     pub(crate) groups: Vec<Group>,
+    /// The topics that the former cluster had, and that did not move.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) stayed: BTreeSet<String>,
 }
 
 /// The sequence number after the last one that a producer has stored in a partition.

@@ -6,20 +6,28 @@
 //!
 //! - [`CutOver`] is the command's part. It stops the clients, and writes the [`Handover`] that they need at the other cluster.
 //! - [`Participant`] is a gateway's part. It opens and closes the [`Gate`], moves the groups, and acts for a command that has died.
+//!
+//! The rules are in the same topic as the route, so this crate also has the only reader of that topic, and the only lease of a gateway.
 #![expect(missing_docs, reason = "only the crates of this workspace use it")]
 
+mod coordinators;
 mod cut_over;
 mod era;
 mod gate;
 mod groups;
 mod handover;
+mod loss;
 pub mod mutant;
 mod participant;
+mod permissions;
 pub mod producer_ids;
 mod report;
 mod route;
+mod settings;
 mod settlement;
 mod site;
+mod standby;
+mod stayed;
 mod store;
 mod survey;
 mod transactors;
@@ -27,14 +35,16 @@ mod usage;
 
 pub use cut_over::{CutOver, Findings};
 pub use era::{Era, Settled};
-pub use gate::{Gate, Pass, only_while};
+pub use gate::{Gate, LEASE, Pass, only_while};
 pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
 pub use handover::{Handover, Identity, Member, NextSequence, Transactor};
-pub use participant::{Login, Participant, Presence};
+pub use participant::{Applied, ApplyRules, Login, Participant, Presence, Troubles};
 pub use report::Client;
 pub use route::{Route, Stage};
+pub use settings::Settings;
 pub use site::Site;
-pub use store::PREFIX;
+pub use stayed::Stayed;
+pub use store::Entry;
 pub use survey::Scope;
 pub use transactors::PRODUCER_FENCED;
 pub use usage::{Membership, Resource, Usage};

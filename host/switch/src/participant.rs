@@ -1,59 +1,59 @@
-//! A gateway's part in switches.
+//! A gateway's part in the topic that it shares with the others, and in switches.
 
 mod arrival;
 mod checks;
+mod following;
+mod registration;
 
 use std::convert::Infallible;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::ClusterConfig;
-use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-use self::arrival::{check_not_left, have_arrived};
+use self::arrival::have_arrived;
 pub use self::checks::Login;
+pub use self::following::ApplyRules;
+use self::following::Following;
+pub use self::registration::Applied;
 use crate::era::Era;
 use crate::gate::Gate;
 use crate::handover::Handover;
 use crate::mutant::Mutant;
-use crate::report::{Checked, Client, REPEATED_MS, REPORTS, Report};
+use crate::report::{Checked, Client};
 use crate::route::Stage;
 use crate::site::Site;
-use crate::store::{PREFIX, entry};
 use crate::{groups, lock, settlement};
 
-/// The intervals between two looks at the route: usually, around a switch, and while clients wait.
+/// The intervals between two looks at a route: usually, around a switch, and while clients wait.
 const SLOW: Duration = Duration::from_millis(500);
 const BRISK: Duration = Duration::from_millis(50);
 const FAST: Duration = Duration::from_millis(15);
 /// The time after which the preparation of an attempt counts as abandoned.
 const PREPARING_MAX: Duration = Duration::from_secs(180);
-/// The time for which a gateway waits for the other cluster at its start and at a switch.
-const FIRST_LOOK_MAX: Duration = Duration::from_secs(5);
 const FORGETTING_INTERVAL: Duration = Duration::from_secs(600);
-/// A report is one record.
-const CLIENTS_MAX: usize = 500;
+/// The intervals between two looks at the topic of the gateways itself, and at the topics of the former cluster.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Participant {
     pub gate: Gate,
     /// Differs for each start.
-    id: String,
+    id: Uuid,
     address: String,
     first: Arc<Site>,
     second: Option<Arc<Site>>,
     has_served: AtomicBool,
     presence: Mutex<Presence>,
     checked: Mutex<Option<Checked>>,
-    /// The last errors in following the route, and in ending an attempt.
-    failure: Mutex<Option<String>>,
-    unsettled: Mutex<Option<String>>,
+    troubles: Mutex<Troubles>,
 }
 
 /// What only the gateway itself knows.
@@ -62,30 +62,31 @@ pub struct Presence {
     /// The era in which the logins have their places.
     pub era: u16,
     pub clients: Vec<Client>,
+    pub connections: u64,
     pub logins: Vec<Login>,
     /// Its own reasons against a switch, each with the remedy.
     pub problems: Vec<String>,
 }
 
+/// The error of the last try of each task.
+#[derive(Clone, Debug, Default)]
+pub struct Troubles {
+    /// Reading the topic, and applying it. The lease is not renewed meanwhile.
+    pub failure: Option<String>,
+    /// Writing to it.
+    pub unregistered: Option<String>,
+    /// Ending an attempt to switch.
+    pub unsettled: Option<String>,
+    /// Checking that it keeps its records.
+    pub unsafe_topic: Option<String>,
+}
+
 impl Participant {
-    /// Creates a closed gate for the gateway that messages call `address`. Both clusters need the topic of the gateways.
-    pub fn new(address: String, first: &ClusterConfig, second: Option<&ClusterConfig>) -> Self {
-        let site = |config| Arc::new(Site::new(config, PREFIX));
-        let (first, second) = (site(first), second.map(site));
-        let (presence, checked, failure, unsettled) = Default::default();
+    /// Creates a closed gate for the gateway that messages call `address`. The clusters need [`Site::prepare`].
+    pub fn new(address: String, first: Arc<Site>, second: Option<Arc<Site>>) -> Self {
+        let (has_served, presence, checked, troubles) = Default::default();
         let gate = Gate::new(Arc::new(Era::new(&first, 0, Handover::default())));
-        Self {
-            gate,
-            id: Uuid::new_v4().simple().to_string(),
-            address,
-            first,
-            second,
-            has_served: AtomicBool::new(false),
-            presence,
-            checked,
-            failure,
-            unsettled,
-        }
+        Self { gate, id: Uuid::new_v4(), address, first, second, has_served, presence, checked, troubles }
     }
 
     /// Returns true if the clients use the second cluster in this era.
@@ -106,9 +107,25 @@ impl Participant {
         *lock(&self.presence) = presence;
     }
 
-    /// Returns the reason why clients wait, or soon will.
-    pub fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone().or_else(|| lock(&self.unsettled).clone())
+    pub fn troubles(&self) -> Troubles {
+        lock(&self.troubles).clone()
+    }
+
+    /// Returns the reason why the gateway has no lease.
+    pub fn obstacle(&self) -> Option<String> {
+        if self.gate.has_lease() {
+            return None;
+        }
+        let Troubles { failure, unregistered, .. } = self.troubles();
+        let in_switch = unregistered.filter(|_| self.gate.stage() != Stage::Serving);
+        let in_switch =
+            in_switch.map(|why| format!("a switch has begun, and the gateway cannot confirm it: {why}"));
+        let site = Arc::clone(&self.gate.era().site);
+        let waiting = || match site.store.content().read_at.is_some_and(|at| at.elapsed() < 4 * SLOW) {
+            true => "the gateway is still loading its rules".to_owned(),
+            false => format!("{} has not answered a read of the topic {GATEWAYS_TOPIC}", site.address()),
+        };
+        Some(failure.or(in_switch).unwrap_or_else(waiting))
     }
 
     /// Returns the reasons against a switch.
@@ -117,35 +134,28 @@ impl Participant {
     }
 
     /// Follows the route from cluster to cluster.
-    pub fn run(&self) -> BoxFuture<'_, Infallible> {
+    pub fn run<'a>(&'a self, apply_rules: &'a mut ApplyRules<'a>) -> BoxFuture<'a, Infallible> {
         Box::pin(async {
             let (mut here, Some(mut there)) = (&self.first, self.second.as_ref()) else {
-                return self.serve(&self.first, None).await;
+                return self.serve(&self.first, None, apply_rules).await;
             };
-            // The first cluster may have lost its route.
-            _ = timeout(FIRST_LOOK_MAX, async {
-                tokio::join!(here.id(), here.store.sync(), there.store.sync())
-            })
-            .await;
             loop {
                 tokio::select! {
                     biased;
                     () = self.until_arrival(here, there) => (here, there) = (there, here),
-                    never = self.serve(here, Some(there)) => return never,
+                    never = self.serve(here, Some(there), apply_rules) => return never,
                 }
             }
         })
     }
 
-    /// Tells the command that it need not wait for this gateway, which no longer serves.
-    pub async fn leave(&self) -> anyhow::Result<()> {
-        let era = self.gate.era();
-        era.usage.flush().await?;
-        era.site.store.sync().await?;
-        era.site
-            .store
-            .write(&Vec::from_iter(era.site.store.under(&self.key()).into_keys().map(|key| (key, None))))
-            .await
+    /// Brings the copy of the rules at `--target` up to date, while the clients use the other cluster.
+    pub async fn copy_rules(&self) -> anyhow::Result<()> {
+        let is_due = self.gate.has_lease() && !self.is_second(&self.gate.era());
+        match self.second.as_ref().filter(|_| is_due) {
+            Some(there) => self.first.copy_rules_to(there).await,
+            None => Ok(()),
+        }
     }
 
     async fn until_arrival(&self, here: &Site, there: &Site) {
@@ -161,91 +171,38 @@ impl Participant {
         }
     }
 
-    async fn serve(&self, here: &Arc<Site>, there: Option<&Site>) -> Infallible {
-        *lock(&self.checked) = None;
+    async fn serve(
+        &self,
+        here: &Arc<Site>,
+        there: Option<&Site>,
+        apply_rules: &mut ApplyRules<'_>,
+    ) -> Infallible {
+        (*lock(&self.checked), *lock(&self.troubles)) = Default::default();
+        let (due, registrations) = watch::channel(None);
+        let following = Following { own: self, here, there, apply_rules, due, unregistered_since: None };
         tokio::select! {
             biased;
-            never = self.keep_following(here, there) => never,
+            never = following.run() => never,
+            never = self.keep_registering(here, registrations) => never,
             never = self.limit_attempts(here, there) => never,
             never = self.keep_checking(here, there) => never,
+            never = self.keep_watching(here) => never,
             never = self.tend_eras() => never,
         }
     }
 
-    async fn keep_following(&self, here: &Arc<Site>, there: Option<&Site>) -> Infallible {
+    /// Follows the leader of the topic, and notices if someone deletes its records or lets them expire.
+    async fn keep_watching(&self, here: &Site) -> Infallible {
         loop {
-            let failure = self.follow(here, there).await.err().map(|error| format!("{error:#}"));
-            let pause = match self.gate.stage() {
-                _ if failure.is_some() => SLOW,
-                Stage::Serving if self.gate.has_lease() && self.gate.era().unsettled().is_empty() => SLOW,
-                Stage::Draining => FAST,
-                _ => BRISK,
-            };
-            *lock(&self.failure) = failure;
-            sleep(pause).await;
+            sleep(WATCH_INTERVAL).await;
+            here.store.find_leader().await;
+            // A failed read is reported anyway.
+            if here.record_loss().await.is_ok()
+                && let Ok(defect) = here.store.defect().await
+            {
+                lock(&self.troubles).unsafe_topic = defect;
+            }
         }
-    }
-
-    /// Applies the route, reports this, and renews the lease.
-    async fn follow(&self, here: &Arc<Site>, there: Option<&Site>) -> anyhow::Result<()> {
-        let (begun, route) = (Instant::now(), here.read_route().await?);
-        there.map_or(Ok(()), |there| check_not_left(here, there))?;
-        if route.era != self.gate.era().number && route.stage != Stage::Left {
-            self.gate.begin(Era { is_witnessed: self.has_served.load(Relaxed), ..Era::of(here, &route)? });
-            tracing::info!(
-                cluster = here.address(),
-                switches = route.era,
-                "the clients now use this cluster"
-            );
-        }
-        self.gate.follow(&route);
-        if route.stage == Stage::Left && there.is_some() {
-            // In a normal switch, the arrival at the other cluster ends this.
-            sleep(FIRST_LOOK_MAX).await;
-        }
-        let remedy = if there.is_some() {
-            "check that the gateway can reach it"
-        } else {
-            "name it in --bootstrap-server or --target"
-        };
-        ensure!(
-            route.stage != Stage::Left,
-            "the clients of {} have moved to {}: {remedy}",
-            here.address(),
-            route.attempt.address
-        );
-        let (is_drained, key) = (self.gate.is_drained(), format!("{}{}", self.key(), route.step));
-        // A change is noted before it counts as answered, so the command sees the uses of a drained gateway.
-        self.gate.era().usage.flush().await?;
-        let due = Report {
-            address: self.address.clone(),
-            bootstrap: here.cluster.config().bootstrap.clone(),
-            era: route.era,
-            step: route.step,
-            is_drained,
-            checked: lock(&self.checked).clone(),
-            clients: lock(&self.presence).clients.iter().take(CLIENTS_MAX).cloned().collect(),
-            at_ms: now_ms(),
-        };
-        let is_same = |stored: Report| {
-            (0..REPEATED_MS).contains(&due.at_ms.saturating_sub(stored.at_ms))
-                && Report { at_ms: due.at_ms, ..stored } == due
-        };
-        if !here.store.get(&key).is_some_and(is_same) {
-            let outdated = here
-                .store
-                .under(&self.key())
-                .into_keys()
-                .filter(|other| *other != key)
-                .map(|other| (other, None));
-            here.store.write(&Vec::from_iter(outdated.chain([entry(key.clone(), &due)]))).await?;
-        }
-        // The report precedes the next step, so whoever writes that one finds it.
-        if here.route()?.step == route.step {
-            self.gate.renew(begun);
-            self.has_served.store(true, Relaxed);
-        }
-        Ok(())
     }
 
     /// Ends each attempt that takes too long.
@@ -270,7 +227,7 @@ impl Participant {
                     .err()
                     .map(|error| format!("the cut-over has not ended: {error:#}"));
             }
-            *lock(&self.unsettled) = failure;
+            lock(&self.troubles).unsettled = failure;
         }
     }
 
@@ -278,20 +235,33 @@ impl Participant {
         loop {
             let era = self.gate.era();
             let tending = async {
-                groups::settle_all(&era, &self.id).await;
+                groups::settle_all(&era, &self.id.simple().to_string()).await;
                 sleep(FORGETTING_INTERVAL).await;
                 // The next round tries again.
                 _ = era.site.forget_old_uses().await;
+                if let Some(source) = &era.source {
+                    _ = era.site.store.write(&era.site.without_standby(source)).await;
+                }
             };
             tokio::select! {
                 biased;
                 () = self.gate.after(era.number) => {}
                 () = tending => {}
+                never = self.keep_listing(&era) => return never,
             }
         }
     }
 
-    fn key(&self) -> String {
-        format!("{REPORTS}{}/", self.id)
+    async fn keep_listing(&self, era: &Era) -> Infallible {
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            if era.number > 0
+                && let Ok(former) = self.former(era).await
+            {
+                // Without that cluster, the last list stays.
+                _ = era.stayed.refresh(&era.site, former).await;
+            }
+            sleep(LISTING_INTERVAL).await;
+        }
     }
 }

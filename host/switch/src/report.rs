@@ -13,7 +13,9 @@ use crate::store::decode;
 
 pub(crate) const REPORTS: &str = "switch/gateway/";
 /// The interval at which an unchanged report is repeated.
-pub(crate) const REPEATED_MS: i64 = 20_000;
+pub(crate) const REPEATED: Duration = Duration::from_secs(20);
+/// The level of this release. Gateways of an earlier one would not give the clients of a switch what it promises.
+pub(crate) const LEVEL: u16 = 1;
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +31,15 @@ pub(crate) struct Report {
     pub(crate) is_drained: bool,
     pub(crate) checked: Option<Checked>,
     pub(crate) clients: Vec<Client>,
+    #[serde(default)]
+    pub(crate) level: u16,
+    /// The following fields change too often to be a reason for another report.
     pub(crate) at_ms: i64,
+    #[serde(default)]
+    pub(crate) connections: u64,
+    /// Uses of topics below this offset have not been repeated for [`UNUSED`](crate::usage::UNUSED), by the gateway's own clock.
+    #[serde(default)]
+    pub(crate) unused_below: i64,
 }
 
 /// The result of a gateway's last look at the other cluster.
@@ -52,7 +62,7 @@ pub struct Client {
 impl Report {
     /// Guesses by the clocks of two machines that the gateway runs. If they differ, it may run nevertheless.
     pub(crate) fn is_recent(&self) -> bool {
-        now_ms().abs_diff(self.at_ms) < 3 * REPEATED_MS.unsigned_abs()
+        Duration::from_millis(now_ms().abs_diff(self.at_ms)) < 3 * REPEATED
     }
 }
 
@@ -80,11 +90,5 @@ impl Site {
             sleep(WATCH_INTERVAL).await;
             self.store.sync().await?;
         }
-    }
-
-    /// Estimates the time by the clocks of the gateways.
-    pub(crate) fn time_of_gateways(&self) -> anyhow::Result<i64> {
-        let latest = self.reports()?.into_values().map(|report| report.at_ms).max();
-        Ok(latest.map_or_else(now_ms, |latest| now_ms().clamp(latest, latest.saturating_add(REPEATED_MS))))
     }
 }

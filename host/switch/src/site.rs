@@ -9,24 +9,15 @@ use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError};
 use verbatim_mirror::direct::Copies;
 use verbatim_net::client::Connection;
 use verbatim_protocol::error::describe;
-use verbatim_protocol::messages::FindCoordinatorRequest;
-use verbatim_protocol::messages::find_coordinator_response::Coordinator;
 use verbatim_protocol::protocol::{Decodable, Encodable};
 use verbatim_protocol::shape::Message;
 
+use crate::coordinators::{KeyType, find_coordinators};
 use crate::lock;
 use crate::store::Store;
 
 /// The time limit of a request. A frozen broker must not use up a lease.
 const RESPONSE_MAX: Duration = Duration::from_secs(5);
-/// The first version of FindCoordinator with several keys (Kafka 3.0).
-const MANY_KEYS: i16 = 4;
-
-#[derive(Clone, Copy)]
-pub(crate) enum KeyType {
-    Group = 0,
-    Transaction = 1,
-}
 
 #[derive(Debug)]
 pub struct Site {
@@ -39,12 +30,11 @@ pub struct Site {
 }
 
 impl Site {
-    /// Creates a client that keeps the records whose keys begin with `kept`.
-    pub(crate) fn new(config: &ClusterConfig, kept: &'static str) -> Self {
+    pub fn new(config: &ClusterConfig) -> Self {
         let mut config = config.clone();
         config.client.answer_max = RESPONSE_MAX;
         Self {
-            store: Store::new(&config, kept),
+            store: Store::new(&config),
             copies: Copies::new(&config),
             cluster: Cluster::new(ClusterConfig { attempts_max: 3, ..config }),
             id: OnceLock::new(),
@@ -110,17 +100,4 @@ impl Site {
             anyhow!("broker {node} of {}: {error}", self.address())
         })
     }
-}
-
-pub(crate) async fn find_coordinators(
-    cluster: &Cluster,
-    kind: KeyType,
-    keys: &[String],
-) -> Result<Vec<Coordinator>, ClusterError> {
-    if keys.is_empty() {
-        return Ok(Vec::new());
-    }
-    let keys = keys.iter().map(|key| key.clone().into()).collect();
-    let request = FindCoordinatorRequest::default().with_key_type(kind as i8).with_coordinator_keys(keys);
-    Ok(cluster.call_any("FindCoordinator", MANY_KEYS, &request, |_| 0).await?.coordinators)
 }

@@ -1,9 +1,12 @@
-//! The records about switches in the topic of the gateways. All values are JSON.
+//! The topic that the gateways of a cluster share. The crate of the gateway describes the keys outside of `switch/`.
 //!
-//! | key after `switch/` | value |
+//! | key after `switch/` | value, as JSON |
 //! |---|---|
 //! | `route/STEP/TRY` | the register with the [`Route`](crate::Route) |
 //! | `gateway/ID/STEP` | the report of a gateway that follows this step |
+//! | `standby/CLUSTER/KEY` | a record of another cluster's rules, as it is there |
+//! | `origin` | the cluster from which the rules in force were copied |
+//! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
@@ -12,8 +15,13 @@
 //!
 //! In a register, the first record of the highest step is current. No key of it is written twice, so compaction keeps this order.
 
+mod content;
+mod log_end;
+mod topic;
+
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -22,54 +30,32 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use uuid::Uuid;
-use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Partition};
+use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition};
 use verbatim_client::table::{self, Position};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
+pub(crate) use self::content::{ACCEPTED, Content, PREFIX, REGISTRATIONS, STANDBY, is_rule};
+use self::content::{Changes, Record};
 use crate::lock;
 
-/// The beginning of all keys about switches.
-pub const PREFIX: &str = "switch/";
 /// The size of a batch, unless one record is larger.
 pub(crate) const BATCH_BYTES: usize = 512 << 10;
 /// Completes the key of a proposal. Each try to write it replaces this by a new id.
 const TRY: &str = "/\0";
 
 /// A key and its value. `None` deletes the key.
-pub(crate) type Entry = (String, Option<Bytes>);
+pub type Entry = (String, Option<Bytes>);
 
 #[derive(Debug)]
 pub(crate) struct Store {
     reading: Cluster,
-    /// Has its own connections, because a write waits for replicas.
+    /// Has its own connections, because a write waits for replicas and for quotas.
     writing: Cluster,
-    /// The beginning of the keys that are kept in memory.
-    kept: &'static str,
-    /// Locked while the topic is read. Also has the time at which the last read began.
-    position: tokio::sync::Mutex<Option<(Position, Instant)>>,
-    /// The end of the topic at the last read.
-    end: Mutex<Option<i64>>,
-    records: Mutex<BTreeMap<String, Record>>,
-}
-
-#[derive(Clone, Debug)]
-struct Record {
-    offset: i64,
-    read: Instant,
-    value: Bytes,
-}
-
-#[derive(Default)]
-struct Changes(BTreeMap<String, Option<Record>>);
-
-impl table::Changes for Changes {
-    fn add(&mut self, offset: i64, key: String, value: Option<&[u8]>) {
-        self.0.insert(
-            key,
-            value.map(|value| Record { offset, read: Instant::now(), value: Bytes::copy_from_slice(value) }),
-        );
-    }
+    is_prepared: AtomicBool,
+    /// Locked while the topic is read. Has the time at which the last read began.
+    read: tokio::sync::Mutex<Option<Instant>>,
+    content: Mutex<Content>,
 }
 
 /// The value of a register.
@@ -81,54 +67,55 @@ pub(crate) struct Current<T> {
 }
 
 impl Store {
-    pub(crate) fn new(config: &ClusterConfig, kept: &'static str) -> Self {
+    pub(crate) fn new(config: &ClusterConfig) -> Self {
         let [reading, writing] = [config; 2].map(|config| Cluster::new(config.clone()));
-        Self {
-            reading,
-            writing,
-            kept,
-            position: Default::default(),
-            end: Mutex::default(),
-            records: Mutex::default(),
-        }
+        let (is_prepared, read, content) = Default::default();
+        Self { reading, writing, is_prepared, read, content }
     }
 
-    /// Reads all records that were acknowledged before this call.
+    /// Returns the topic as it was read last.
+    pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
+        lock(&self.content)
+    }
+
+    /// Reads all records that were acknowledged before this call, unless the content says that the leader lags.
     pub(crate) async fn sync(&self) -> anyhow::Result<()> {
-        let (asked, mut last) = (Instant::now(), self.position.lock().await);
-        if last.is_some_and(|(_, begun)| begun > asked) {
+        let (asked, mut last) = (Instant::now(), self.read.lock().await);
+        if last.is_some_and(|begun| begun > asked) {
             return Ok(());
         }
-        let (begun, from) = (Instant::now(), last.map(|(position, _)| position).unwrap_or_default());
-        let read = table::read::<Changes>(&self.reading, &partition(), from)
-            .await
-            .map_err(|error| self.explained(&error))?;
+        let (begun, from) = (Instant::now(), self.content().position.unwrap_or_default());
+        let read = async {
+            let end = log_end::find(&self.reading, &partition(), from.offset).await?;
+            let read =
+                table::read_below::<Changes>(&self.reading, &partition(), from, Some(end.offset)).await?;
+            let start = if read.is_whole { self.log_start().await? } else { 0 };
+            Ok((read, start, end.is_lagging))
+        };
+        let (read, start, is_lagging) = read.await.map_err(|error| self.explained(&error))?;
+        let mut content = self.content();
+        content.is_replaced |= !from.topic_id.is_nil() && from.topic_id != read.position.topic_id;
         ensure!(
-            (from.topic_id.is_nil() || from.topic_id == read.position.topic_id)
-                && from.offset <= read.position.offset,
-            "the topic {GATEWAYS_TOPIC} was replaced or has lost records: restart all gateways"
+            !content.is_replaced && from.offset <= read.position.offset,
+            "the topic {GATEWAYS_TOPIC} at {} was replaced or has lost records: restart all gateways",
+            self.address()
         );
-        let mut records = lock(&self.records);
-        if read.is_whole {
-            records.clear();
-        }
-        for (key, record) in read.changes.0.into_iter().filter(|(key, _)| key.starts_with(self.kept)) {
-            match record {
-                Some(record) => records.insert(key, record),
-                None => records.remove(&key),
-            };
-        }
-        (*last, *lock(&self.end)) = (Some((read.position, begun)), Some(read.position.offset));
+        content.apply(read);
+        (content.start, content.is_lagging, *last) = (content.start.max(start), is_lagging, Some(begun));
         Ok(())
     }
 
-    pub(crate) fn was_read(&self) -> bool {
-        lock(&self.end).is_some()
+    /// Finds out whether records were deleted. The read in between has the records that a cleaner has kept instead.
+    pub(crate) async fn sync_start(&self) -> anyhow::Result<()> {
+        let start = self.log_start().await.map_err(|error| self.explained(&error))?;
+        self.sync().await?;
+        let mut content = self.content();
+        content.start = content.start.max(start);
+        Ok(())
     }
 
-    /// Returns true if the topic has never had a record.
-    pub(crate) fn is_blank(&self) -> bool {
-        *lock(&self.end) == Some(0)
+    async fn log_start(&self) -> Result<i64, ClusterError> {
+        table::offset(&self.reading, &partition(), At::Earliest).await
     }
 
     /// Writes records in their order, and reads them.
@@ -158,12 +145,12 @@ impl Store {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        serde_json::from_slice(&lock(&self.records).get(key)?.value).ok()
+        serde_json::from_slice(&self.content().records.get(key)?.value).ok()
     }
 
     /// Returns the time since this process has read the last record with this key.
     pub(crate) fn age(&self, key: &str) -> Option<Duration> {
-        Some(lock(&self.records).get(key)?.read.elapsed())
+        Some(self.content().records.get(key)?.read.elapsed())
     }
 
     /// Returns the keys with this beginning, and their values.
@@ -172,9 +159,7 @@ impl Store {
     }
 
     fn records_under(&self, prefix: &str) -> Vec<(String, Record)> {
-        let records = lock(&self.records);
-        let found = records.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
-        found.map(|(key, record)| (key.clone(), record.clone())).collect()
+        self.content().under(prefix).map(|(key, record)| (key.clone(), record.clone())).collect()
     }
 
     /// Returns the value of the register whose keys have this beginning.
@@ -206,13 +191,19 @@ impl Store {
             .is_some_and(|current| current.step == step && current.value == *value))
     }
 
+    fn address(&self) -> String {
+        self.reading.config().bootstrap.join(",")
+    }
+
     fn explained(&self, error: &ClusterError) -> anyhow::Error {
-        let remedy = if error.is_unauthorized() { "; grant this user Read and Write on it" } else { "" };
-        anyhow!(
-            "cannot use the topic {GATEWAYS_TOPIC} at {}: {}{remedy}",
-            self.reading.config().bootstrap.join(","),
-            error.cause()
-        )
+        let (address, cause) = (self.address(), error.cause());
+        match error {
+            ClusterError::Unknown(_) => anyhow!("the topic {GATEWAYS_TOPIC} is missing at {address}"),
+            _ if error.is_unauthorized() => anyhow!(
+                "cannot use the topic {GATEWAYS_TOPIC} at {address}: {cause}; grant this user Create, Read, Write and DescribeConfigs on it"
+            ),
+            _ => anyhow!("cannot use the topic {GATEWAYS_TOPIC} at {address}: {cause}"),
+        }
     }
 }
 

@@ -20,7 +20,8 @@ pub(crate) use self::members::{FoundGroup, read as groups};
 use crate::era::Era;
 use crate::handover::Identity;
 use crate::site::Site;
-use crate::usage::{Resource, Use};
+use crate::stayed::of_applications;
+use crate::usage::Resource;
 
 const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 
@@ -39,9 +40,7 @@ pub struct Scope {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) era: u16,
-    /// The time by the command's clock, and by that of the gateways, which the uses have.
     pub(crate) at_ms: i64,
-    pub(crate) at_gateways_ms: i64,
     /// The selected topics, and their producers.
     pub(crate) topics: Vec<TopicInfo>,
     pub(crate) producers: Vec<(Partition, Producer)>,
@@ -49,9 +48,12 @@ pub(crate) struct Survey {
     /// The groups with members.
     pub(crate) groups: Vec<FoundGroup>,
     /// What the clients of the gateways have used, without deleted topics and groups.
-    pub(crate) used_topics: BTreeMap<String, Use>,
+    pub(crate) used_topics: BTreeSet<String>,
     pub(crate) used_groups: BTreeSet<String>,
     pub(crate) used_producers: BTreeSet<i64>,
+    /// The topics among them that no client has used lately, and all that are not selected.
+    pub(crate) idle_topics: BTreeSet<String>,
+    pub(crate) unselected: BTreeSet<String>,
 }
 
 /// A transactional id at its coordinator.
@@ -80,24 +82,27 @@ impl Survey {
     pub(crate) async fn read(era: &Era, scope: &Scope) -> anyhow::Result<Self> {
         let site = &era.site;
         let mut topics = site.with_address(site.cluster.topics(Topics::All).await)?;
-        let existing = BTreeSet::from_iter(
-            topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()),
-        );
+        let existing = of_applications(&topics);
         topics.retain(|topic| scope.topics.contains(&topic.name));
         let (producers, transactions, (groups, used_groups)) =
             tokio::try_join!(site.producers(&topics), site.used_transactions(), groups(era, &scope.readers))?;
-        let mut used_topics = site.used(Resource::Topic);
-        used_topics.retain(|name, _| existing.contains(name) && !name.starts_with("__verbatim"));
+        let mut used_topics = site.used_topics()?;
+        used_topics.retain(|name, _| existing.contains(name));
         let used_producers = site.used(Resource::Producer).keys().filter_map(|id| id.parse().ok()).collect();
         Ok(Self {
             era: era.number,
             at_ms: now_ms(),
-            at_gateways_ms: site.time_of_gateways()?,
             topics,
             producers,
             transactions,
             groups,
-            used_topics,
+            idle_topics: used_topics
+                .iter()
+                .filter(|(_, is_idle)| **is_idle)
+                .map(|(name, _)| name.clone())
+                .collect(),
+            used_topics: used_topics.into_keys().collect(),
+            unselected: &existing - &scope.topics,
             used_groups,
             used_producers,
         })

@@ -1,7 +1,8 @@
 //! Remembers what clients have used through the gateways, beyond the restart of one. Only requests that a broker has accepted count.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use verbatim_protocol::clock::now_ms;
@@ -12,6 +13,9 @@ use crate::store::entry;
 
 pub(crate) const USED: &str = "switch/used/";
 pub(crate) const MINUTE_MS: i64 = 60_000;
+const MINUTE: Duration = Duration::from_secs(60);
+/// The time for which no client must have used a topic that is excluded.
+pub(crate) const UNUSED: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
@@ -38,8 +42,8 @@ impl Resource {
     }
 
     /// Returns the age at which a further use is stored.
-    const fn refreshed_ms(self) -> i64 {
-        MINUTE_MS * if matches!(self, Self::Topic) { 1 } else { 30 }
+    fn refreshed(self) -> Duration {
+        MINUTE * if matches!(self, Self::Topic) { 1 } else { 30 }
     }
 
     /// Returns the age at which a use is forgotten. Kafka forgets offsets and transactional ids after a week.
@@ -84,11 +88,13 @@ impl Default for Membership {
 pub struct Usage {
     site: Arc<Site>,
     pending: Mutex<BTreeMap<String, Use>>,
+    /// The end of the topic at the first use. Only another machine's clock could tell the age of earlier records.
+    first_end: OnceLock<i64>,
 }
 
 impl Usage {
     pub(crate) fn new(site: Arc<Site>) -> Self {
-        Self { site, pending: Mutex::default() }
+        Self { site, pending: Mutex::default(), first_end: OnceLock::new() }
     }
 
     pub fn note(&self, resource: Resource, name: &str) {
@@ -109,10 +115,18 @@ impl Usage {
         let last = pending.get(&key).cloned().or_else(|| self.site.store.get(&key)).unwrap_or_default();
         let now = Use { at_ms: now_ms(), classic: change(last.classic.clone()) };
         let is_new =
-            now.classic != last.classic || now.at_ms.saturating_sub(last.at_ms) > resource.refreshed_ms();
+            now.classic != last.classic || !pending.contains_key(&key) && !self.is_fresh(resource, &key);
         if is_new && !name.is_empty() && !name.contains('\0') {
             pending.insert(key, now);
         }
+    }
+
+    fn is_fresh(&self, resource: Resource, key: &str) -> bool {
+        let content = self.site.store.content();
+        let first_end = *self.first_end.get_or_init(|| content.end());
+        let stored = content.records.get(key);
+        stored
+            .is_some_and(|record| record.offset >= first_end && record.read.elapsed() < resource.refreshed())
     }
 
     pub(crate) async fn flush(&self) -> anyhow::Result<()> {
@@ -137,13 +151,31 @@ impl Site {
         .collect()
     }
 
+    /// Returns the offset after the last use of a topic that this process has known for [`UNUSED`].
+    pub(crate) fn unused_below(&self) -> i64 {
+        let (content, prefix) = (self.store.content(), Resource::Topic.key(""));
+        let old = content.under(&prefix).filter(|(_, record)| record.read.elapsed() > UNUSED);
+        old.map(|(_, record)| record.offset.saturating_add(1)).max().unwrap_or(0)
+    }
+
+    /// Returns the topics that clients have used, and for each whether a gateway has found it unused lately.
+    pub(crate) fn used_topics(&self) -> anyhow::Result<BTreeMap<String, bool>> {
+        let below = self.reports()?.values().map(|report| report.unused_below).max().unwrap_or(0);
+        let (content, prefix) = (self.store.content(), Resource::Topic.key(""));
+        let all =
+            content.under(&prefix).filter_map(|(key, record)| Some((key.strip_prefix(&prefix)?, record)));
+        Ok(all.map(|(name, record)| (name.to_owned(), record.offset < below)).collect())
+    }
+
     pub(crate) async fn forget_old_uses(&self) -> anyhow::Result<()> {
         let old = Resource::ALL.into_iter().flat_map(|resource| {
             let old = self
                 .used(resource)
                 .into_iter()
                 .filter(move |(_, used)| now_ms().saturating_sub(used.at_ms) > resource.kept_ms());
-            old.map(move |(name, _)| (resource.key(&name), None))
+            // The clock of the gateway that has stored it may be wrong.
+            let is_idle = move |key: &String| self.store.age(key) > Some(2 * resource.refreshed());
+            old.map(move |(name, _)| resource.key(&name)).filter(is_idle).map(|key| (key, None))
         });
         self.store.write(&Vec::from_iter(old)).await
     }

@@ -7,6 +7,7 @@ use verbatim_switch::Stage;
 
 use crate::kafka::Side;
 use crate::kafka::wire::Call;
+use crate::live::is_hurried;
 use crate::process::{Action, Exit};
 use crate::scenario::{pick, within};
 use crate::sockets::{self, Packet};
@@ -335,7 +336,7 @@ impl World {
 /// Returns true if a write of a client in this stage is to be slow.
 fn lags(stage: Stage, random: &mut Random) -> bool {
     match stage {
-        Stage::Preparing => random.one_in(8),
+        Stage::Preparing => is_hurried() && random.one_in(8),
         Stage::Draining | Stage::Holding => true,
         _ => false,
     }

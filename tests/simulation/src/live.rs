@@ -20,6 +20,7 @@ use crate::process::{Action, Command, RESTART_MAX};
 use crate::scenario::{Weather, within};
 use crate::system::{Ms, now};
 use crate::world::{Event, World};
+pub(crate) use board::is_hurried;
 use board::{Burst, Reading, board};
 use oracle::Route;
 

@@ -180,7 +180,7 @@ fn beside_late_gateway(cluster: &Kafka, check: impl FnOnce() -> anyhow::Result<(
         let checked = json!({ "target": "dGhlLW5ldy1jbHVzdGVyIQ", "problems": [] });
         let report = json!({
             "address": "late:9192", "bootstrap": [], "era": 0, "step": 0, "is_drained": true, "checked": checked, "clients": [],
-            "at_ms": now_ms() - HOUR_MS,
+            "level": 1, "at_ms": now_ms() - HOUR_MS,
         });
         store(cluster, KEY, Some(&report.to_string()))
     };
@@ -222,7 +222,7 @@ pub(super) fn after_switches(rig: &mut Rig) -> anyhow::Result<()> {
 }
 
 /// Writes a record of the gateways, and returns its offset.
-fn store(cluster: &Kafka, key: &str, value: Option<&str>) -> anyhow::Result<i64> {
+pub(crate) fn store(cluster: &Kafka, key: &str, value: Option<&str>) -> anyhow::Result<i64> {
     let request =
         produce(GATEWAYS_TOPIC, 0, -1, table::batch(now_ms(), [(key, value.map(str::as_bytes))]).to_vec())?;
     let to = To::Leader(GATEWAYS_TOPIC.to_owned(), 0);

@@ -13,15 +13,15 @@ use verbatim_protocol::protocol::Request;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
-pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-pub(super) const INVALID_TXN_STATE: i16 = 48;
+pub(crate) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+pub(crate) const INVALID_TXN_STATE: i16 = 48;
 const TRANSACTION_ABORTABLE: i16 = 120;
 const RETRIABLE: [i16; 11] = [3, 5, 6, 14, 15, 16, 19, 51, 56, 78, 100];
 /// The attempts after which a client that expects a refusal takes NOT_LEADER_OR_FOLLOWER for one.
 const IMPATIENT_ATTEMPTS: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum To {
+pub(crate) enum To {
     Any,
     Leader(String, usize),
     Group(String),
@@ -30,54 +30,54 @@ pub(super) enum To {
 
 /// What a client has learned from a response. It has no ids or epochs, which differ between the runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
-    pub(super) code: i16,
-    pub(super) detail: String,
+pub(crate) struct Seen {
+    pub(crate) code: i16,
+    pub(crate) detail: String,
 }
 
-pub(super) struct Client {
+pub(crate) struct Client {
     bootstrap: SocketAddr,
     /// The beginning of the names of its topics, groups and transactional ids.
     prefix: String,
     addresses: BTreeMap<To, SocketAddr>,
     wires: BTreeMap<SocketAddr, Wire>,
-    pub(super) expects_refusal: bool,
+    pub(crate) expects_refusal: bool,
 }
 
 impl Seen {
-    pub(super) fn new(code: i16, detail: impl std::fmt::Debug) -> Self {
+    pub(crate) fn new(code: i16, detail: impl std::fmt::Debug) -> Self {
         // A broker verifies the transactions of several requests at once, and gives all of them the error of one's version.
         let code = if code == TRANSACTION_ABORTABLE { INVALID_TXN_STATE } else { code };
         Self { code, detail: if code == 0 { format!("{detail:?}") } else { String::new() } }
     }
 }
 
-pub(super) fn is_retriable(code: i16) -> bool {
+pub(crate) fn is_retriable(code: i16) -> bool {
     RETRIABLE.contains(&code)
 }
 
 impl Client {
-    pub(super) fn new(bootstrap: SocketAddr, prefix: &str) -> Self {
+    pub(crate) fn new(bootstrap: SocketAddr, prefix: &str) -> Self {
         let (addresses, wires) = Default::default();
         Self { bootstrap, prefix: prefix.to_owned(), addresses, wires, expects_refusal: false }
     }
 
-    pub(super) fn name(&self, own: &str) -> String {
+    pub(crate) fn name(&self, own: &str) -> String {
         format!("{}-{own}", self.prefix)
     }
 
-    pub(super) fn reconnect(&mut self, bootstrap: SocketAddr) {
+    pub(crate) fn reconnect(&mut self, bootstrap: SocketAddr) {
         *self = Self::new(bootstrap, &self.prefix);
     }
 
     /// Opens a further connection, after asking where to.
-    pub(super) fn connect(&mut self, to: &To) -> anyhow::Result<Wire> {
+    pub(crate) fn connect(&mut self, to: &To) -> anyhow::Result<Wire> {
         self.addresses.remove(to);
         Wire::connect(self.address(to)?)
     }
 
     /// Returns the first response whose code is not retriable.
-    pub(super) fn call<R: Request>(
+    pub(crate) fn call<R: Request>(
         &mut self,
         to: &To,
         (version, request): (i16, &R),
@@ -87,7 +87,7 @@ impl Client {
     }
 
     /// Sends requests at once, and again from the first one with a retriable error.
-    pub(super) fn call_all<R: Request>(
+    pub(crate) fn call_all<R: Request>(
         &mut self,
         to: &To,
         version: i16,

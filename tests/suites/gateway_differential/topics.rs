@@ -25,23 +25,23 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
 /// The topics of the producers, of the member that reads, and of all other commits.
-pub(super) const WRITTEN: &str = "written";
-pub(super) const FED: &str = "fed";
-pub(super) const COMMITTED: &str = "committed";
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
+pub(crate) const WRITTEN: &str = "written";
+pub(crate) const FED: &str = "fed";
+pub(crate) const COMMITTED: &str = "committed";
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// The time in which the records of `acks=0` must arrive.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
 
-pub(super) fn records(builder: BatchBuilder<'_>, label: &str, count: i32) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn records(builder: BatchBuilder<'_>, label: &str, count: i32) -> anyhow::Result<Vec<u8>> {
     let values = Vec::from_iter((0..count).map(|delta| format!("{label}.{delta}")));
     let records =
         (0..).zip(&values).map(|(delta, value)| NewRecord::new(delta, now_ms()).value(value.as_bytes()));
     Ok(records.fold(builder, BatchBuilder::record).build()?)
 }
 
-pub(super) fn produce(
+pub(crate) fn produce(
     topic: &str,
     partition: usize,
     acks: i16,
@@ -54,12 +54,12 @@ pub(super) fn produce(
 }
 
 /// Returns the code and the offset of the only partition.
-pub(super) fn produced(response: &ProduceResponse) -> (i16, i64) {
+pub(crate) fn produced(response: &ProduceResponse) -> (i16, i64) {
     let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     results.next().map_or((-1, -1), |result| (result.error_code, result.base_offset))
 }
 
-pub(super) fn commit(
+pub(crate) fn commit(
     group: &str,
     topic: &str,
     partition: usize,
@@ -74,12 +74,12 @@ pub(super) fn commit(
         .with_topics(vec![topic]))
 }
 
-pub(super) fn committed(response: &OffsetCommitResponse) -> i16 {
+pub(crate) fn committed(response: &OffsetCommitResponse) -> i16 {
     response.topics.iter().flat_map(|topic| &topic.partitions).next().map_or(-1, |result| result.error_code)
 }
 
 impl Client {
-    pub(super) fn create(&mut self, topic: &str) -> anyhow::Result<()> {
+    pub(crate) fn create(&mut self, topic: &str) -> anyhow::Result<()> {
         let new =
             CreatableTopic::default().with_name(name(topic)).with_num_partitions(PARTITIONS.try_into()?);
         let request = CreateTopicsRequest::default().with_topics(vec![new.with_replication_factor(1)]);
@@ -91,7 +91,7 @@ impl Client {
         (0..PARTITIONS).try_for_each(|partition| self.offset(topic, partition, LATEST).map(drop))
     }
 
-    pub(super) fn recreate(&mut self, topic: &str) -> anyhow::Result<()> {
+    pub(crate) fn recreate(&mut self, topic: &str) -> anyhow::Result<()> {
         // A record tells the old log from the new one at a leader that lags behind the controller.
         (0..PARTITIONS)
             .try_for_each(|partition| self.write_plain((topic, partition), -1, "last", 1).map(drop))?;
@@ -106,7 +106,7 @@ impl Client {
         })
     }
 
-    pub(super) fn delete(&mut self, topic: &str) -> anyhow::Result<()> {
+    pub(crate) fn delete(&mut self, topic: &str) -> anyhow::Result<()> {
         let request =
             DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(120_000);
         let response = self.call(&To::Any, (5, &request), |_| 0)?;
@@ -114,7 +114,7 @@ impl Client {
         Ok(())
     }
 
-    pub(super) fn purge(&mut self, topic: &str, partition: usize) -> anyhow::Result<Seen> {
+    pub(crate) fn purge(&mut self, topic: &str, partition: usize) -> anyhow::Result<Seen> {
         let asked =
             DeleteRecordsPartition::default().with_partition_index(partition.try_into()?).with_offset(LATEST);
         let asked = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
@@ -127,7 +127,7 @@ impl Client {
     }
 
     /// Writes each record in a request of its own. Returns the end of the partition.
-    pub(super) fn write_plain(
+    pub(crate) fn write_plain(
         &mut self,
         (topic, partition): (&str, usize),
         acks: i16,
@@ -157,7 +157,7 @@ impl Client {
         Ok(Seen::new(0, self.offset(topic, partition, LATEST)?))
     }
 
-    pub(super) fn offset(&mut self, topic: &str, partition: usize, time: i64) -> anyhow::Result<i64> {
+    pub(crate) fn offset(&mut self, topic: &str, partition: usize, time: i64) -> anyhow::Result<i64> {
         let asked =
             ListOffsetsPartition::default().with_partition_index(partition.try_into()?).with_timestamp(time);
         let asked = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
@@ -170,7 +170,7 @@ impl Client {
     }
 
     /// Returns the committed records from this offset on, and the offset after them.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         topic: &str,
         partition: usize,
@@ -218,7 +218,7 @@ impl Client {
     }
 
     /// Returns the offsets of a group by the last part of the topic's name, and the partition.
-    pub(super) fn commits(&mut self, group: &str) -> anyhow::Result<Vec<(String, usize, i64)>> {
+    pub(crate) fn commits(&mut self, group: &str) -> anyhow::Result<Vec<(String, usize, i64)>> {
         let request =
             OffsetFetchRequest::default().with_group_id(GroupId(group.to_owned().into())).with_topics(None);
         let response =

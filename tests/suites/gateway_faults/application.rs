@@ -6,24 +6,24 @@ use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 use tempfile::NamedTempFile;
 
-pub(super) const ACKNOWLEDGED: &str = "ok";
+pub(crate) const ACKNOWLEDGED: &str = "ok";
 
 /// It is killed when it is dropped.
-pub(super) struct Application {
-    pub(super) name: &'static str,
+pub(crate) struct Application {
+    pub(crate) name: &'static str,
     child: Child,
     output: NamedTempFile,
     log: NamedTempFile,
 }
 
 impl Application {
-    pub(super) fn start(name: &'static str, command: &mut Command) -> anyhow::Result<Self> {
+    pub(crate) fn start(name: &'static str, command: &mut Command) -> anyhow::Result<Self> {
         let (output, log) = (NamedTempFile::new()?, NamedTempFile::new()?);
         let child = command.stdin(Stdio::piped()).stdout(output.reopen()?).stderr(log.reopen()?).spawn()?;
         Ok(Self { name, child, output, log })
     }
 
-    pub(super) fn send(&self, partition: u8, value: &str) -> anyhow::Result<()> {
+    pub(crate) fn send(&self, partition: u8, value: &str) -> anyhow::Result<()> {
         let mut input = self.child.stdin.as_ref().context("no input")?;
         let written = input.write_all(format!("{partition} {value}\n").as_bytes());
         ensure!(written.is_ok(), "{} has ended", self.name);
@@ -31,13 +31,13 @@ impl Application {
     }
 
     /// Returns each value with its result.
-    pub(super) fn results(&self) -> anyhow::Result<Vec<(String, String)>> {
+    pub(crate) fn results(&self) -> anyhow::Result<Vec<(String, String)>> {
         let output = fs::read_to_string(&self.output)?;
         let lines = output.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')?.split_once(' '));
         Ok(lines.map(|(value, result)| (value.to_owned(), result.to_owned())).collect())
     }
 
-    pub(super) fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 }

@@ -12,7 +12,6 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{MetadataRequest, ProduceRequest, TopicName};
 use verbatim_protocol::{ErrorCode, Request, request};
-use verbatim_tests::bench;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::gateway::Gateway;
@@ -94,39 +93,6 @@ pub(super) fn a_paused_gateway_wakes_with_the_new_rule(
     let (stored, new) = (site.read(PROBED)?, generations.confirmed());
     let is_new = |value: &String| rules::judged(value).is_some_and(|(_, generation)| generation == new);
     ensure!(!stored.is_empty() && stored.iter().all(is_new), "generation {new} has not judged {stored:?}");
-    Ok(())
-}
-
-pub(super) fn writes_stop_without_the_deployments(site: &mut Site) -> anyhow::Result<()> {
-    let ([first, second], invalid) = (&site.gateways, batch(0, -1, &["invalid"])?);
-    let valid = batch(0, -1, &[r#"{"id":"valid"}"#])?;
-    rules::require_ids(first, &[INPUT])?;
-    bench::delete_topic(&bench::client(&site.kafka)?, "__verbatim_gateway")?;
-    let forwards_only_reads = |gateway: &Gateway| {
-        let (_, client) = leader(gateway, INPUT)?;
-        ensure!(client.fetch((INPUT, 0), 0)?.error_code == 0, "reads must continue");
-        let response = client.produce((INPUT, 0), None, &valid);
-        ensure!(response.is_err(), "{response:?}");
-        Ok(())
-    };
-    for gateway in [first, second] {
-        eventually("end of the lease", || {
-            // Until then the rule applies, so that the topic stays empty.
-            _ = leader(gateway, INPUT)?.1.produce((INPUT, 0), None, &invalid);
-            ensure!(gateway.get("/readyz")?.0 == 503);
-            Ok(())
-        })?;
-        forwards_only_reads(gateway)?;
-    }
-    // A restarted gateway creates an empty topic, which the other must not take for the removal of all rules.
-    let [first, second] = &mut site.gateways;
-    first.stop().and_then(|()| first.start_again())?;
-    forwards_only_reads(second)?;
-    second.stop().and_then(|()| second.start_again())?;
-    rules::require_ids(first, &[INPUT])?;
-    assert_eq!(leader(second, INPUT)?.1.latest((INPUT, 0))?.0, 0);
-    assert_eq!([write(second, INPUT, &invalid)?, write(second, INPUT, &valid)?], [INVALID_RECORD, 0]);
-    ensure!(second.log().contains("restart all gateways"), "the log has no remedy");
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use verbatim_tests::{BesideLog as _, soak, workspace};
 pub(super) const MAY_REPEAT: &str = "librdkafka-with-refusals";
 pub(super) const NEVER_REFUSED: &str = "librdkafka-without-refusals";
 
-pub(super) struct Load {
+pub(crate) struct Load {
     pub(super) producers: Vec<Application>,
     pub(super) copier: Application,
     /// The number of values that each producer has got.
@@ -25,7 +25,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn is_installed() -> anyhow::Result<bool> {
+    pub(crate) fn is_installed() -> anyhow::Result<bool> {
         Ok(tools::python("fed.py")?.is_some()
             && tools::find("go-fed")?.is_some()
             && tools::find("kcat")?.is_some())
@@ -102,14 +102,18 @@ impl Load {
     }
 }
 
-pub(super) fn java(bootstrap: &str, topic: &str) -> anyhow::Result<Application> {
+pub(crate) fn java(bootstrap: &str, topic: &str) -> anyhow::Result<Application> {
     let line = format!(
         "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp target/tools/kafka/libs/* tests/tools/gateway/Fed.java {bootstrap} {topic}"
     );
     start("Java", tools::find("java")?, &Vec::from_iter(line.split(' ')))
 }
 
-fn start(name: &'static str, tool: Option<Tool>, arguments: &[&str]) -> anyhow::Result<Application> {
+pub(crate) fn start(
+    name: &'static str,
+    tool: Option<Tool>,
+    arguments: &[&str],
+) -> anyhow::Result<Application> {
     let tool = tool.with_context(|| format!("no program for {name}"))?;
     let mut command = Command::new(tool.program());
     Application::start(name, command.args(tool.script()).args(arguments).current_dir(workspace()))

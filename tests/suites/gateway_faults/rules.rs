@@ -38,7 +38,7 @@ impl Generations {
 }
 
 /// Lets topics refuse each value that is not JSON with a string `id`.
-pub(super) fn require_ids(gateway: &Gateway, topics: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn require_ids(gateway: &Gateway, topics: &[&str]) -> anyhow::Result<()> {
     let rule = workspace().join("tests/modules/kept/has-id.wasm");
     gateway.module(&["deploy", &rule.to_string_lossy(), "--topics", &topics.join(",")])?.success().map(drop)
 }

@@ -101,7 +101,7 @@ pub(super) fn leader(gateway: &Gateway, topic: &str) -> anyhow::Result<(SocketAd
 }
 
 /// Repeats an attempt until it succeeds.
-pub(super) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let mut last = String::new();
     let found = wait_for(what, PATIENCE, || {
         let failed = |error| {

@@ -19,6 +19,8 @@ fn soon(check: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
 
 pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
     Setup::new(cluster, vec![("till", cluster.plain("shop"))]).run(|running| {
+        // A refused login stays on the status page, so this comes before any.
+        invalid(running)?;
         let (file, first, second) =
             (running.login_file("new"), cluster.scram("new", "shop"), cluster.scram("new", "audit"));
         running.refuses(&first)?;
@@ -29,7 +31,6 @@ pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
         running.refuses(&first)?;
         fs::rename(&file, file.with_extension("properties.old"))?;
         soon(|| running.refuses(&second))?;
-        invalid(running)?;
         as_saved(running)
     })
 }

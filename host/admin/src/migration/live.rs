@@ -65,6 +65,7 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
         Some(LivePlan { gateways: found.gateways, clients: clients.collect(), bypassing: found.bypassing });
     plan.problems.extend(found.problems);
     plan.waits_for.extend(found.waits);
+    plan.notes.extend(found.notes);
     plan.cut_over = Some(cut_over);
     if !scope.topics.is_empty() {
         if !config.mirror.acls && !config.is_back && !config.mirror.target.client.security.is_anonymous() {

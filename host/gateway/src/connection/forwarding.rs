@@ -1,5 +1,6 @@
 //! The half of a connection that reads the client's requests.
 
+mod withholding;
 mod writes;
 
 use std::borrow::Cow;
@@ -142,7 +143,7 @@ impl<'a> Forwarder<'a> {
         } else if self.requests.has_closed() {
             return Ok(());
         } else if !translates && gate.stage() < Stage::Holding {
-            return self.send(framed(frame.bytes.clone()), forwarded(&frame, era, None)).await;
+            return self.pass_on(frame, era, None).await;
         } else if let Some(shapes) = translation::shapes(*key) {
             return Box::pin(self.translate(frame, shapes)).await;
         }
@@ -160,7 +161,17 @@ impl<'a> Forwarder<'a> {
             offers::note_immovable(&pass.era, &frame.bytes, &response);
             return self.respond(whole(response)).await;
         }
-        self.send(framed(frame.bytes.clone()), forwarded(&frame, Arc::clone(&pass.era), Some(pass))).await
+        self.pass_on(frame, Arc::clone(&pass.era), Some(pass)).await
+    }
+
+    async fn pass_on(
+        &mut self,
+        mut frame: Frame<'a>,
+        era: Arc<Era>,
+        pass: Option<Pass>,
+    ) -> Result<(), Closed> {
+        let withheld = self.withhold(&era, &mut frame).await?;
+        self.send(framed(frame.bytes.clone()), Forwarded { withheld, ..forwarded(&frame, era, pass) }).await
     }
 
     fn list(&mut self, frame: &[u8]) {
@@ -185,9 +196,8 @@ impl<'a> Forwarder<'a> {
         logs::for_cluster(&pass.era, &mut request);
         let resuming = own_id.and_then(|id| pass.era.resuming(&id, self.session.client.principal.name()));
         if !translation::COORDINATED.contains(&key) && resuming.is_none() {
-            return self
-                .send(framed(request.into_frame()), forwarded(&frame, Arc::clone(&pass.era), Some(pass)))
-                .await;
+            frame.bytes = request.into_frame();
+            return self.pass_on(frame, Arc::clone(&pass.era), Some(pass)).await;
         }
         let (client, upstream) =
             (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
@@ -236,14 +246,18 @@ impl<'a> Forwarder<'a> {
 /// Waits at the gate. `transactional_id` is empty unless the request may begin a transaction.
 async fn admit(shared: &Shared, key: i16, transactional_id: &str) -> Result<Pass, Closed> {
     let (gate, limit) = (&shared.switch.gate, if shared.target.is_some() { HOLD_MAX } else { WAIT_MAX });
-    let pass = match transactional_id {
-        "" => timeout(limit, gate.enter(!translation::only_reads(key))).await,
-        id => timeout(limit, gate.enter_transaction(id)).await,
+    let entered = async {
+        if key == ApiKey::Produce.number() {
+            gate.until_current().await;
+        }
+        match transactional_id {
+            "" => gate.enter(!translation::only_reads(key)).await,
+            id => gate.enter_transaction(id).await,
+        }
     };
-    pass.map_err(|_| {
-        Closed::because(
-            "a request was not forwarded, because the gateway cannot read the current rules and route",
-        )
+    timeout(limit, entered).await.map_err(|_| {
+        let why = shared.switch.obstacle().unwrap_or_else(|| "a switch holds the clients".to_owned());
+        Closed::because(format!("a request was not forwarded: {why}"))
     })
 }
 
@@ -254,6 +268,7 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         version,
         correlation_id,
         refused: None,
+        withheld: None,
         sequences: Default::default(),
         era,
         pass,

@@ -14,7 +14,7 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::{Limits, addresses};
-use verbatim_protocol::{ApiKey, RequestBody, response};
+use verbatim_protocol::{ApiKey, RequestBody, Response, messages, response};
 
 use super::hidden;
 use crate::produce::Turns;
@@ -109,6 +109,7 @@ impl<'a> Responder<'a> {
         if shape.is_none()
             && translated.is_none()
             && !request.is_judged()
+            && request.withheld.is_none()
             && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
         {
             return self.stream(request, length).await;
@@ -142,7 +143,7 @@ impl<'a> Responder<'a> {
             translation::logs::for_client(&request.era, request.key, &mut response);
             frame = response.into_frame();
         }
-        let frame = self.edit(request, frame, is_late)?;
+        let frame = with_withheld(request, self.edit(request, frame, is_late)?)?;
         self.write(framed(frame)).await;
         Ok(())
     }
@@ -242,6 +243,29 @@ fn check_order(request: &Forwarded<'_>, frame: &[u8]) -> Result<(), Closed> {
     is_expected
         .then_some(())
         .ok_or_else(|| Closed::because("its broker has answered another request than the next one"))
+}
+
+/// Adds the results for the topics that the broker has not seen.
+fn with_withheld(request: &Forwarded<'_>, frame: Bytes) -> Result<Bytes, Closed> {
+    macro_rules! adding {
+        ($($api:ident $request:ident $results:ident,)*) => {
+            match request.withheld.as_deref() {
+                $(Some(Response::$api(own)) => {
+                    edited::<messages::$request>(request, frame, |all| all.$results.extend_from_slice(&own.$results))
+                })*
+                _ => Ok(frame),
+            }
+        };
+    }
+    adding! {
+        Metadata MetadataRequest topics,
+        CreateTopics CreateTopicsRequest topics,
+        DeleteTopics DeleteTopicsRequest responses,
+        DeleteRecords DeleteRecordsRequest topics,
+        CreatePartitions CreatePartitionsRequest results,
+        AlterConfigs AlterConfigsRequest responses,
+        IncrementalAlterConfigs IncrementalAlterConfigsRequest responses,
+    }
 }
 
 fn edited<R: RequestBody<Response: Encodable>>(

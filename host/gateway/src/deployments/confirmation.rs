@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use tokio::time::{Instant, sleep};
 use verbatim_modules::Requester;
+use verbatim_switch::LEASE;
 
-use crate::rules::LEASE;
-use crate::store::{Missing, Registration, Store};
+use crate::side::Side;
+use crate::table::{Missing, Registration};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which the operator learns whom the command waits for.
@@ -18,17 +19,13 @@ const LOAD_MAX: Duration = Duration::from_secs(10 * 60);
 const MARGIN: Duration = Duration::from_secs(1);
 
 /// Waits for all changes that were written before this call. Fails if a gateway cannot load the `module`.
-pub(super) async fn wait(
-    store: &Store,
-    module: Option<&str>,
-    requester: &dyn Requester,
-) -> anyhow::Result<()> {
-    let revision = store.sync().await?.revision;
+pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requester) -> anyhow::Result<()> {
+    let revision = side.read_table().await?.revision;
     let (begun, mut is_explained) = (Instant::now(), false);
     loop {
         let has_expired = begun.elapsed() > LEASE + MARGIN;
         let (behind, current): (Vec<_>, Vec<_>) =
-            store.sync().await?.registrations().partition(|one| one.revision < revision);
+            side.read_table().await?.registrations().partition(|one| one.revision < revision);
         let missing = |one: &Registration| one.report.missing.get(module?).cloned();
         let loading = current.iter().filter(|one| missing(one) == Some(Missing::Loading));
         let awaited = Vec::from_iter(
@@ -41,7 +38,7 @@ pub(super) async fn wait(
                     silent.report.address
                 ));
             }
-            store.write(&Vec::from_iter(behind.iter().map(Registration::deleted))).await?;
+            side.site.write(&Vec::from_iter(behind.iter().map(Registration::deleted))).await?;
             return current.iter().try_for_each(|one| match missing(one) {
                 Some(Missing::Failed(error)) => bail!(
                     "gateway {} refuses the writes that the module judges, until it can load this version or you deploy another one: {error}",

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot::{self, Receiver, error::TryRecvError};
 use verbatim_broker::Judges as _;
 use verbatim_modules::Modules;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-use crate::store::{Missing, TOPIC, Table};
+use crate::table::{Missing, Table};
 
 /// The pause after a failed attempt.
 const RETRY: Duration = Duration::from_secs(60);
@@ -17,7 +18,7 @@ const RETRY: Duration = Duration::from_secs(60);
 pub(super) struct Loader {
     /// The last attempt for each name.
     attempts: BTreeMap<String, Attempt>,
-    running: Option<(String, JoinHandle<Attempt>)>,
+    running: Option<(String, Receiver<Attempt>)>,
 }
 
 struct Attempt {
@@ -28,13 +29,16 @@ struct Attempt {
 
 impl Loader {
     /// Begins the next attempt if none is running. Returns the deployed modules that are not in service.
-    pub(super) async fn advance(
+    pub(super) fn advance(
         &mut self,
         modules: &Arc<Modules>,
         table: &Arc<Table>,
     ) -> BTreeMap<String, Missing> {
-        if let Some((name, ended)) = self.running.take_if(|(_, running)| running.is_finished()) {
-            self.attempts.extend(ended.await.map(|attempt| (name, attempt)));
+        if let Some((name, mut running)) = self.running.take() {
+            match running.try_recv() {
+                Err(TryRecvError::Empty) => self.running = Some((name, running)),
+                ended => self.attempts.extend(ended.map(|attempt| (name, attempt))),
+            }
         }
         let (deployments, mut missing) = (&table.modules.deployments, BTreeMap::new());
         self.attempts.retain(|name, last| {
@@ -52,12 +56,13 @@ impl Loader {
             if is_due && self.running.is_none() {
                 let (modules, table, module, deployment) =
                     (Arc::clone(modules), Arc::clone(table), name.clone(), deployment.clone());
-                let attempt = tokio::task::spawn_blocking(move || {
+                let (result, attempt) = oneshot::channel();
+                tokio::task::spawn_blocking(move || {
                     let error = match table.modules.bytes(&module, &deployment.file) {
                         Some(bytes) => modules.install(&module, &bytes, deployment.is_rollback).err(),
-                        None => Some(format!("its file in the topic {TOPIC} is incomplete")),
+                        None => Some(format!("its file in the topic {GATEWAYS_TOPIC} is incomplete")),
                     };
-                    Attempt { deployment: deployment.id, error, ended: Instant::now() }
+                    _ = result.send(Attempt { deployment: deployment.id, error, ended: Instant::now() });
                 });
                 self.running = Some((name.clone(), attempt));
             }

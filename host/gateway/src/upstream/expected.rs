@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use verbatim_net::server::relay::Reserved;
 use verbatim_net::{Reader, Writer};
+use verbatim_protocol::Response;
 use verbatim_switch::{Era, Pass};
 
 use crate::produce::{Refused, Sequences};
@@ -36,6 +37,8 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) correlation_id: i32,
     /// The refused batches keep the memory of their request.
     pub(crate) refused: Option<(Refused, Reserved<'a>)>,
+    /// The results for the topics that the gateway has taken out of any other request.
+    pub(crate) withheld: Option<Box<Response>>,
     pub(crate) sequences: Sequences,
     pub(crate) era: Arc<Era>,
     pub(crate) pass: Option<Pass>,

@@ -10,16 +10,13 @@ use crate::groups::CONSUMER;
 use crate::handover::Handover;
 use crate::named;
 use crate::producer_ids::{ERA_MAX, at_client, is_carried};
-use crate::report::{Client, Report};
+use crate::report::{Client, LEVEL, Report};
 use crate::route::{Route, Stage};
 use crate::survey::{FoundGroup, Survey, Transaction};
-use crate::usage::MINUTE_MS;
 
 /// The time after its last record for which a producer that bypasses the gateways is waited for, and for which it is listed.
 const ACTIVE_MS: u64 = 10_000;
 const LISTED_MS: u64 = 3_600_000;
-/// The time for which no client must have used a topic that is excluded.
-const UNUSED_MS: i64 = 2 * MINUTE_MS;
 
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -30,6 +27,8 @@ pub struct Findings {
     /// The obstacles that need the operator, and those that may end by themselves.
     pub problems: Vec<String>,
     pub waits: Vec<String>,
+    /// What the operator should know, although it prevents nothing.
+    pub notes: Vec<String>,
     pub(super) shortest_session: Option<Duration>,
 }
 
@@ -82,12 +81,11 @@ pub(super) fn is_left(ours: &Route, theirs: &Route) -> bool {
 impl Findings {
     fn add_selection(&mut self, survey: &Survey, scope: &Scope) {
         let excluded =
-            scope.excluded.select(survey.used_topics.keys().map(|name| (name.as_str(), false))).topics;
-        let lacking = survey.used_topics.iter().filter(|(name, used)| {
-            !scope.topics.contains(*name)
-                && (!excluded.contains(*name) || survey.at_gateways_ms.saturating_sub(used.at_ms) < UNUSED_MS)
-        });
-        let lacking = Vec::from_iter(lacking.map(|(name, _)| name.as_str())).join(", ");
+            scope.excluded.select(survey.idle_topics.iter().map(|name| (name.as_str(), false))).topics;
+        let lacking = Vec::from_iter(&(&survey.used_topics - &scope.topics) - &excluded).join(", ");
+        self.notes.extend(named(&survey.unselected).map(|topics| format!(
+            "these topics stay at the source, and gateways will not create them at the target: {topics}; their applications must not use a gateway before they have moved too"
+        )));
         self.problems.extend((!lacking.is_empty()).then(|| format!(
             "all clients of the gateways move together, and they also use {lacking}; add it to --topics, or to --exclude once no client has used it for two minutes; if it is new and --topics matches it, repeat the command"
         )));
@@ -138,7 +136,10 @@ impl Findings {
     }
 
     pub(super) fn add_gateways(&mut self, reports: &[Report], target: &str) {
-        for Report { address, checked, clients, .. } in reports {
+        for Report { address, checked, clients, level, .. } in reports {
+            self.problems.extend((*level < LEVEL).then(|| format!(
+                "gateway {address} runs an earlier release, which can lose records after a switch; upgrade it first"
+            )));
             self.gateways.push(address.clone());
             self.clients.extend(clients.iter().cloned());
             match checked {

@@ -16,12 +16,10 @@ use crate::gate::only_while;
 use crate::handover::Identity;
 use crate::lock;
 use crate::route::Arrival;
-use crate::store::{PREFIX, number_after};
+use crate::standby::{difference, with_origin};
+use crate::store::{PREFIX, REGISTRATIONS, number_after};
 use crate::survey::Survey;
 use crate::usage::USED;
-
-/// The beginning of the keys with which gateways confirm the deployments of one cluster.
-const REGISTRATIONS: &str = "gateway/";
 
 impl CutOver {
     /// Writes the handover. It is valid if the source has the same ends before and after this.
@@ -99,17 +97,12 @@ impl CutOver {
         let theirs = self.target.store.under("");
         // In this order, the changes are based on a target that no gateway serves.
         self.own_route().await?;
-        let [mut ours, mut theirs] = [self.source.store.under(""), theirs].map(|mut all| {
+        let [ours, theirs] = [self.source.store.under(""), theirs].map(|mut all| {
             all.retain(|key, _| {
                 key.starts_with(USED) || !key.starts_with(PREFIX) && !key.starts_with(REGISTRATIONS)
             });
             all
         });
-        ours.retain(|key, value| theirs.remove(key).as_ref() != Some(value));
-        let entries = ours
-            .into_iter()
-            .map(|(key, value)| (key, Some(value)))
-            .chain(theirs.into_keys().map(|key| (key, None)));
-        self.target.store.write(&Vec::from_iter(entries)).await
+        self.target.store.write(&with_origin(self.source.id().await?, difference(theirs, ours))).await
     }
 }

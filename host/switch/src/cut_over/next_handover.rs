@@ -43,6 +43,7 @@ pub(super) fn build(
         sequences: last.sequences.clone(),
         transactors: transactors.collect(),
         groups: source.groups.iter().map(|found| with_ends(found, ends)).collect(),
+        stayed: source.unselected.clone(),
     };
     add_sequences(&mut next, last, source);
     next

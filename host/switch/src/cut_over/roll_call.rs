@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_protocol::messages::InitProducerIdRequest;
 
 use super::{CutOver, PAUSE, Scope};
-use crate::gate::LEASE;
+use crate::gate::{LEASE, PROVISIONAL};
 use crate::producer_ids::ASSIGNED_MAX;
 use crate::report::Report;
 use crate::route::{Attempt, Route, Stage};
@@ -43,6 +43,8 @@ impl CutOver {
             let (begun, mut called, mut lasting) = (Instant::now(), Instant::now(), None);
             loop {
                 let has_expired = called.elapsed() > LEASE + MARGIN;
+                // Until then, a gateway may serve without having registered.
+                let are_all_known = begun.elapsed() > PROVISIONAL + MARGIN / 5;
                 let route = self.own_route().await?;
                 // A gateway may have been killed since it answered.
                 if called.elapsed() > ANSWER_AGE_MAX
@@ -54,7 +56,12 @@ impl CutOver {
                     continue;
                 }
                 let (reason, is_final) = match self.prepare(&route, scope, has_expired).await {
-                    Ok(None) => break,
+                    Ok(None) if are_all_known => break,
+                    Ok(None) => {
+                        self.set_waits_for(None);
+                        sleep_until(begun + PROVISIONAL + MARGIN / 4).await;
+                        continue;
+                    }
                     Ok(Some(Obstacle::Passing(reason))) => (reason, false),
                     Ok(Some(Obstacle::Lasting(reason))) => {
                         (reason, lasting.get_or_insert_with(Instant::now).elapsed() > PROBLEM_MAX)

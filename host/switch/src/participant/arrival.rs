@@ -3,30 +3,44 @@
 use anyhow::ensure;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-use crate::route::{Route, Stage};
+use crate::route::{Arrival, Route, Stage};
 use crate::site::Site;
 
 /// Returns true if the clients have moved from `here` to `there`.
 pub(super) fn have_arrived(here: &Site, there: &Site) -> bool {
-    let (Ok(ours), Ok(Route { era, stage, arrival: Some(arrival), .. })) = (here.route(), there.route())
-    else {
-        return false;
-    };
-    let has_address =
-        || here.cluster.config().bootstrap.iter().any(|address| arrival.addresses.contains(address));
-    let is_from_here = here.id.get().map_or_else(has_address, |id| *id == arrival.source);
-    era > ours.era && stage != Stage::Left && is_from_here
+    let (Ok(ours), Ok(theirs)) = (here.route(), there.route()) else { return false };
+    let Some(arrival) = later_arrival(&ours, &theirs) else { return false };
+    here.id.get().map_or_else(|| has_address(here, arrival), |id| *id == arrival.source)
 }
 
-/// Fails if `here` has lost the route that says that the clients have left, or may have: that looks like a first start.
-pub(super) fn check_not_left(here: &Site, there: &Site) -> anyhow::Result<()> {
-    if here.store.is_blank() {
-        let (from, to) = (here.address(), there.address());
-        ensure!(
-            there.store.was_read(),
-            "{GATEWAYS_TOPIC} is new at {from} and cannot be read at {to}, so it is unknown which of them the clients use; restore the access to {to}, or start the gateway once with only the cluster in use"
-        );
-        ensure!(!have_arrived(here, there), "the clients of {from} have moved to {to}");
+/// Fails if `here` has no records, and this may be no first start.
+pub(super) fn check_first_start(here: &Site, there: &Site) -> anyhow::Result<()> {
+    if !here.store.content().is_blank() {
+        return Ok(());
     }
+    let (from, to) = (here.address(), there.address());
+    let remedy = "start the gateway once with only the cluster in use";
+    ensure!(
+        there.store.content().position.is_some(),
+        "{GATEWAYS_TOPIC} is new at {from} and cannot be read at {to}, so it is unknown which of them the clients use; restore the access to {to}, or {remedy}"
+    );
+    ensure!(
+        !there.has_had_loss(),
+        there.loss().unwrap_or_else(|| format!("{GATEWAYS_TOPIC} is new at {from} and has lost records at {to}, so it is unknown which of them the clients use; {remedy}"))
+    );
+    // Another cluster may have been set up at the old address.
+    let is_left =
+        later_arrival(&Route::default(), &there.route()?).is_some_and(|arrival| has_address(here, arrival));
+    ensure!(!is_left && !have_arrived(here, there), "the clients of {from} have moved to {to}; {remedy}");
+    let has_had_rules = here.id.get().is_some_and(|id| !there.standby_of(id).is_empty());
+    ensure!(!has_had_rules, here.explain_loss(&format!("it is empty, and {to} has a copy of its rules")));
     Ok(())
+}
+
+fn later_arrival<'a>(ours: &Route, theirs: &'a Route) -> Option<&'a Arrival> {
+    theirs.arrival.as_ref().filter(|_| theirs.era > ours.era && theirs.stage != Stage::Left)
+}
+
+fn has_address(site: &Site, arrival: &Arrival) -> bool {
+    site.cluster.config().bootstrap.iter().any(|address| arrival.addresses.contains(address))
 }

@@ -10,15 +10,15 @@ use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError};
 use verbatim_mirror::direct::STATE_TOPIC;
 use verbatim_net::client::Security;
-use verbatim_protocol::ErrorCode;
-use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
-use verbatim_protocol::messages::{GroupId, HeartbeatRequest, MetadataRequest, TopicName};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 use super::{BRISK, Participant};
+use crate::coordinators::{KeyType, find_coordinators};
+use crate::permissions::{DESCRIBE, READ, WRITE, denied_groups, denied_topics};
 use crate::report::Checked;
 use crate::route::Stage;
-use crate::site::{KeyType, Site, find_coordinators};
+use crate::site::Site;
 use crate::usage::Resource;
 use crate::{lock, named};
 
@@ -27,10 +27,6 @@ const USUAL: Duration = Duration::from_secs(60);
 const SOON: Duration = Duration::from_secs(3);
 const CONCURRENT_MAX: usize = 16;
 const PROBLEMS_MAX: usize = 100;
-/// The operations on topics, with their numbers.
-const READ: (&str, u32) = ("Read", 3);
-const WRITE: (&str, u32) = ("Write", 4);
-const DESCRIBE: (&str, u32) = ("Describe", 8);
 
 /// The settings with which a client reaches the cluster that it uses and the other one, or the reason why it has none.
 #[derive(Clone, Debug)]
@@ -103,6 +99,16 @@ async fn check_own(
         bail!("its --bootstrap-server and --target are the same cluster");
     }
     there.store.sync().await?;
+    for broker in there.with_address(there.cluster.brokers().await)? {
+        there.cluster.version_of(broker.id, ApiKey::Metadata).await.map_err(|error| {
+            anyhow!(
+                "it cannot reach broker {} at {}; check the firewall and advertised.listeners: {}",
+                broker.id,
+                broker.address,
+                error.cause()
+            )
+        })?;
+    }
     let Some(used) = used else { return Ok(()) };
     here.used_transactions().await.context("its own user needs Describe on the transactional ids")?;
     let state = [STATE_TOPIC, GATEWAYS_TOPIC].map(str::to_owned);
@@ -157,48 +163,6 @@ impl Resources {
         all.extend(denied.map(|one| format!("Write on the transactional id {}", one.key)));
         Ok(all)
     }
-}
-
-async fn denied_topics(
-    user: &Cluster,
-    topics: &[String],
-    operations: &[(&str, u32)],
-) -> Result<BTreeSet<String>, ClusterError> {
-    let topics = topics
-        .iter()
-        .map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(name.clone().into()))));
-    let request = MetadataRequest::default()
-        .with_topics(Some(topics.collect()))
-        .with_allow_auto_topic_creation(false)
-        .with_include_topic_authorized_operations(true);
-    let mut all = BTreeSet::new();
-    for topic in user.call_any("Metadata", 8, &request, |_| 0).await?.topics {
-        let (name, allowed) = (topic.name.unwrap_or_default(), topic.topic_authorized_operations);
-        let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.number();
-        let denied = operations.iter().filter(|(_, number)| {
-            is_hidden || topic.error_code == 0 && allowed > 0 && allowed & 1 << number == 0
-        });
-        all.extend(denied.map(|(operation, _)| format!("{operation} on the topic {}", *name)));
-    }
-    Ok(all)
-}
-
-/// Sends a heartbeat without a member for each group. Any broker checks the permission first.
-async fn denied_groups(user: &Cluster, groups: &[String]) -> Result<Vec<String>, ClusterError> {
-    let mut all = Vec::new();
-    for found in find_coordinators(user, KeyType::Group, groups).await? {
-        let request = HeartbeatRequest::default().with_group_id(GroupId(found.key.clone()));
-        let code = if found.error_code == 0 {
-            user.call_any("Heartbeat", 0, &request, |_| 0).await?.error_code
-        } else {
-            found.error_code
-        };
-        all.extend(
-            (code == ErrorCode::GroupAuthorizationFailed.number())
-                .then(|| format!("Read on the group {}", found.key)),
-        );
-    }
-    Ok(all)
 }
 
 fn client(site: &Site, security: &Security) -> Cluster {

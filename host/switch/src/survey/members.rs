@@ -29,6 +29,8 @@ pub(crate) struct FoundGroup {
     pub(crate) bypassing: Vec<String>,
     /// The partitions of a group with `group.protocol=consumer`.
     pub(crate) assigned: Vec<Partition>,
+    /// The assignor with which the coordinator serves such a group.
+    pub(crate) assignor: Option<String>,
 }
 
 /// Describes the `readers` and the groups of the gateways' clients, if they have members. Also returns the ids of all the latter.
@@ -114,6 +116,7 @@ impl Site {
             group: Group { members: members.collect(), ..Group::default() },
             is_stable,
             assigned: assigned.collect(),
+            assignor: Some(found.assignor_name.to_string()),
             ..FoundGroup::default()
         })
     }

@@ -11,7 +11,7 @@ use verbatim_switch::Stage;
 use crate::kafka::Partition;
 use crate::kafka::clients::Role;
 use crate::oracle::Violation;
-use crate::system::Ms;
+use crate::system::{Ms, now};
 
 thread_local! {
     static BOARD: RefCell<Board> = RefCell::default();
@@ -23,7 +23,7 @@ pub(super) struct Board {
     pub(super) gateways: [Option<UnboundedSender<(u16, DuplexStream)>>; 2],
     pub(super) stage: Stage,
     /// The clients are busiest just after a step of the route.
-    pub(super) hurried_until: Ms,
+    pub(super) hurried: Range<Ms>,
     /// True while they begin nothing new.
     pub(super) are_resting: bool,
     /// True if a transaction is to hang when the next cut-over begins.
@@ -76,4 +76,9 @@ pub(super) struct Reading {
 
 pub(super) fn board<T>(work: impl FnOnce(&mut Board) -> T) -> T {
     BOARD.with_borrow_mut(work)
+}
+
+/// Returns true shortly before a hold, and after each further step of the route.
+pub(crate) fn is_hurried() -> bool {
+    board(|board| board.hurried.contains(&now()))
 }

@@ -93,7 +93,7 @@ impl Client {
         let end = now() + within(&mut self.random, 0..longest);
         loop {
             wait(within(&mut self.random, 1..150)).await;
-            if now() >= end || board(|board| now() < board.hurried_until) {
+            if now() >= end || super::is_hurried() {
                 return;
             }
         }

@@ -20,6 +20,8 @@ use crate::world::World;
 const OVERTAKEN_MAX: Ms = 200;
 /// The time after a step of the route for which the clients hurry.
 const HURRIED: Ms = 1_500;
+/// The time in which a command only waits for gateways without a registration.
+const CALM: Ms = 2_800;
 /// The time in which a gateway notices a step of the route, or completes a promotion.
 const SLACK: Ms = 4_000;
 
@@ -45,7 +47,9 @@ impl World {
         self.live.routes[side] = next;
         let text = format!("p{id} {} makes the {next:?}", side.host());
         self.journal.note(format_args!("{text}"));
-        board(|board| (board.stage, board.hurried_until) = (next.stage, now() + HURRIED));
+        let from =
+            now() + if (last.stage, next.stage) == (Stage::Serving, Stage::Preparing) { CALM } else { 0 };
+        board(|board| (board.stage, board.hurried) = (next.stage, from..from + HURRIED));
         match (last.stage, next.stage) {
             (_, Stage::Promoting) => self.announce(side),
             (Stage::Promoting, Stage::Serving) if next.era == last.era => self.judge_fall_back(side, &text),
@@ -93,7 +97,7 @@ impl World {
         if process.gateway.look(is_open) != Some(true)
             && process.undisturbed_for().min(now() - self.live.held) > limit
         {
-            let state = process.gateway.look(|gateway| (gateway.gate.stage(), gateway.failure()));
+            let state = process.gateway.look(|gateway| (gateway.gate.stage(), gateway.troubles()));
             self.journal.report(Violation::LongHold, format!("p{id} remains {state:?}"));
         }
     }

@@ -17,8 +17,6 @@ use crate::translation::producers;
 use crate::upstream::expected::Forwarded;
 use crate::upstream::framed;
 
-const NO_RULES: &str = "a write was not forwarded, because the gateway cannot read the current rules";
-
 impl<'a> Forwarder<'a> {
     pub(super) async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
         let Decoded { head, request: Request::Produce(mut request) } =
@@ -67,11 +65,9 @@ impl<'a> Forwarder<'a> {
     async fn admit_write(&mut self, request: &ProduceRequest) -> Result<Option<(Pass, Arc<Rules>)>, Closed> {
         let (shared, begun) = (self.shared, request.transactional_id.as_ref().map_or("", |id| id.as_str()));
         let admitted = async {
-            let pass = admit(shared, ApiKey::Produce.number(), begun).await?;
             // An error for the partitions would let later requests overtake this one.
-            let rules =
-                shared.rules.current(pass.era.number).await.ok_or_else(|| Closed::because(NO_RULES))?;
-            Ok((pass, rules))
+            let pass = admit(shared, ApiKey::Produce.number(), begun).await?;
+            Ok((pass, Arc::clone(&shared.rules.borrow())))
         };
         // Only a producer without acknowledgements takes its records for sent when it closes.
         match (request.acks, self.requests.has_closed()) {

@@ -12,9 +12,9 @@ use verbatim_sim::Random;
 use super::ENDLESS;
 use crate::kafka::clients::Role;
 use crate::kafka::{message, text};
-use crate::live::board::board;
 use crate::live::gateways;
-use crate::system::{Ms, duration, now};
+use crate::live::is_hurried;
+use crate::system::{Ms, duration};
 
 /// The time after which a client tries another connection, because its gateway is paused or cut off.
 const GREETING_MAX: Ms = 1_000;
@@ -87,7 +87,7 @@ impl Connections {
         id: i32,
     ) -> Option<R::Response> {
         let response = self.read::<R>(port, version, id, self.timeout).await?;
-        let is_hurried = board(|board| now() < board.hurried_until);
+        let is_hurried = is_hurried();
         // A write that strands is harmless if it is a retry.
         if (is_hurried || self.timeout < ENDLESS) && self.random.one_in(if is_hurried { 6 } else { 20 }) {
             self.close(port);

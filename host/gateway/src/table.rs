@@ -1,4 +1,4 @@
-//! The records that gateways share, in format 1. A gateway skips keys that it does not know.
+//! The rules and ports that gateways share, in format 1. A gateway skips keys that it does not know.
 //!
 //! | key | value |
 //! |---|---|
@@ -19,18 +19,17 @@ use uuid::Uuid;
 use verbatim_broker::ModuleRecords;
 use verbatim_broker::properties::{RULES, rules};
 use verbatim_modules::site::Properties;
+use verbatim_switch::{Entry, Settings};
 
 use crate::brokers::Slots;
 
-/// A key and its value. `None` deletes the key.
-pub(crate) type Entry = (String, Option<Bytes>);
-
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) modules: ModuleRecords,
     values: BTreeMap<String, Bytes>,
     /// The offset after the last record that changes how writes are judged.
     pub(crate) revision: i64,
+    pub(crate) changes: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,22 +56,20 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    pub(crate) fn stored(&self) -> Entry {
-        (self.deleted().0, serde_json::to_vec(&self.report).ok().map(Bytes::from))
-    }
-
     pub(crate) fn deleted(&self) -> Entry {
         (format!("gateway/{}/{}", self.gateway, self.revision), None)
     }
 }
 
 impl Table {
-    pub(crate) fn apply(&mut self, offset: i64, (key, value): Entry) {
-        let kind = key.split('/').next().unwrap_or_default();
-        if ["module", "rule", "config"].contains(&kind) {
-            self.revision = self.revision.max(offset.saturating_add(1));
-        }
-        match (kind, value) {
+    pub(crate) fn new(Settings { changes, revision, records }: Settings) -> Self {
+        let mut table = Self { revision, changes, ..Self::default() };
+        records.into_iter().for_each(|(key, value)| table.apply((key, Some(value))));
+        table
+    }
+
+    fn apply(&mut self, (key, value): Entry) {
+        match (key.split('/').next().unwrap_or_default(), value) {
             ("module" | "module-piece", value) => self.modules.apply((key, value)),
             (_, Some(value)) => drop(self.values.insert(key, value)),
             (_, None) => drop(self.values.remove(&key)),
@@ -159,7 +156,8 @@ mod tests {
     }
 
     fn write(table: &mut Table, entries: Vec<Entry>) {
-        entries.into_iter().for_each(|entry| table.apply(table.revision, entry));
+        entries.into_iter().for_each(|entry| table.apply(entry));
+        table.revision += 1;
     }
 
     #[test]
@@ -178,9 +176,8 @@ mod tests {
     #[test]
     fn the_kept_records_are_read_whole() {
         let mut table = Table::default();
-        let lines = include_str!("../../../../tests/kept/gateway-1.txt")
-            .lines()
-            .filter_map(|line| line.split_once(' '));
+        let lines =
+            include_str!("../../../tests/kept/gateway-1.txt").lines().filter_map(|line| line.split_once(' '));
         write(&mut table, lines.map(|(key, value)| (key.to_owned(), Some(value.into()))).collect());
         assert_eq!(table.properties("orders"), map(&[(RULES, "has-id,a"), ("has-id.field", "order")]));
         assert_eq!(table.slots(), Slots::from([(1, 1001)]));

@@ -1,0 +1,146 @@
+//! Reads the topic of the gateways, applies its route and its rules, and renews the lease.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::arrival::check_first_start;
+use super::registration::{Applied, Registration};
+use super::{BRISK, FAST, Participant, SLOW};
+use crate::era::Era;
+use crate::gate::Renewal;
+use crate::lock;
+use crate::report::{LEVEL, Report};
+use crate::route::{Route, Stage};
+use crate::site::Site;
+
+/// The time for which a gateway waits for the other cluster at a switch.
+const ARRIVAL_MAX: Duration = Duration::from_secs(5);
+/// The time for which a gateway waits for its registration, before it serves without one.
+const REGISTRATION_MAX: Duration = Duration::from_secs(1);
+/// A report is one record.
+const CLIENTS_MAX: usize = 500;
+
+/// Puts the rules that were read last into force, as far as they are loaded. Returns `None` before the first ones are.
+pub type ApplyRules<'a> = dyn FnMut() -> anyhow::Result<Option<Applied>> + Send + Sync + 'a;
+
+pub(super) struct Following<'a, 'b> {
+    pub(super) own: &'a Participant,
+    pub(super) here: &'a Arc<Site>,
+    pub(super) there: Option<&'a Site>,
+    pub(super) apply_rules: &'a mut ApplyRules<'b>,
+    pub(super) due: watch::Sender<Option<Registration>>,
+    /// The time of the first read in a row that has not found the gateway registered.
+    pub(super) unregistered_since: Option<Instant>,
+}
+
+impl Following<'_, '_> {
+    pub(super) async fn run(mut self) -> Infallible {
+        let gate = &self.own.gate;
+        loop {
+            let failure = self.follow().await.err().map(|error| format!("{error:#}"));
+            let has_failed = failure.is_some();
+            lock(&self.own.troubles).failure = failure;
+            if has_failed {
+                sleep(SLOW).await;
+                continue;
+            }
+            let pause = match gate.stage() {
+                Stage::Serving if gate.has_lease() && gate.era().unsettled().is_empty() => SLOW / 2,
+                Stage::Draining => FAST,
+                _ => BRISK,
+            };
+            _ = timeout(pause, gate.wants_read.notified()).await;
+        }
+    }
+
+    async fn follow(&mut self) -> anyhow::Result<()> {
+        let (begun, read) = (Instant::now(), self.here.store.sync().await);
+        if let Some(loss) = self.here.loss() {
+            self.own.gate.close();
+            bail!(loss);
+        }
+        read?;
+        let is_lagging = self.here.store.content().is_lagging;
+        let route = self.here.route()?;
+        self.follow_route(&route).await?;
+        if !self.own.has_served.load(Relaxed)
+            && let Some(cluster) = self.here.rules_to_adopt()?
+        {
+            return self.here.adopt_rules(&cluster).await;
+        }
+        let revision = self.here.store.content().revision;
+        let Some(rules) = (self.apply_rules)()? else { return Ok(()) };
+        let registration = Registration { gateway: self.own.id, rules, report: self.report(&route) };
+        let is_registered = registration.is_stored(self.here) && !is_lagging;
+        self.unregistered_since = self.unregistered_since.or(Some(begun)).filter(|_| !is_registered);
+        let renewal = match self.unregistered_since {
+            // While a new version is compiled, the old one serves on the rest of the lease.
+            _ if registration.rules.revision != revision => None,
+            None => Some(Renewal::Registered(begun)),
+            Some(since) if route.stage == Stage::Serving && since.elapsed() > REGISTRATION_MAX => {
+                Some(Renewal::Provisional(begun))
+            }
+            Some(_) => None,
+        };
+        if let Some(renewal) = renewal {
+            self.own.gate.renew(renewal);
+            if !self.own.has_served.swap(true, Relaxed) && !self.here.copied_clusters()?.is_empty() {
+                tracing::warn!(
+                    cluster = self.here.address(),
+                    "the gateways of another cluster have copied their rules to this one, and these are not in force: deploy any that you need"
+                );
+            }
+        }
+        self.due.send_replace(Some(registration));
+        Ok(())
+    }
+
+    async fn follow_route(&self, route: &Route) -> anyhow::Result<()> {
+        let (here, gate) = (self.here, &self.own.gate);
+        self.there.map_or(Ok(()), |there| check_first_start(here, there))?;
+        if route.era != gate.era().number && route.stage != Stage::Left {
+            gate.begin(Era { is_witnessed: self.own.has_served.load(Relaxed), ..Era::of(here, route)? });
+            tracing::info!(
+                cluster = here.address(),
+                switches = route.era,
+                "the clients now use this cluster"
+            );
+        }
+        gate.follow(route);
+        if route.stage != Stage::Left {
+            return Ok(());
+        }
+        let remedy = match self.there {
+            None => "name it in --bootstrap-server or --target".to_owned(),
+            Some(there) => {
+                // In a normal switch, the arrival at the other cluster ends this.
+                sleep(ARRIVAL_MAX).await;
+                let lost = there.check_arrival(route).await.ok().flatten();
+                lost.unwrap_or_else(|| "check that the gateway can reach it".to_owned())
+            }
+        };
+        Err(anyhow!("the clients of {} have moved to {}: {remedy}", here.address(), route.attempt.address))
+    }
+
+    fn report(&self, route: &Route) -> Report {
+        let (own, presence) = (self.own, lock(&self.own.presence));
+        Report {
+            address: own.address.clone(),
+            bootstrap: self.here.cluster.config().bootstrap.clone(),
+            era: route.era,
+            step: route.step,
+            is_drained: own.gate.is_drained(),
+            checked: lock(&own.checked).clone(),
+            clients: presence.clients.iter().take(CLIENTS_MAX).cloned().collect(),
+            level: LEVEL,
+            connections: presence.connections,
+            ..Report::default()
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! What a process has read of the topic of the gateways. Makes no request.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+use verbatim_client::table::{self, Position, Read};
+
+/// The beginnings of the keys about switches, of those with another cluster's rules, and of those that confirm deployments.
+pub(crate) const PREFIX: &str = "switch/";
+pub(crate) const STANDBY: &str = "switch/standby/";
+pub(crate) const REGISTRATIONS: &str = "gateway/";
+/// The key with which the operator has accepted a loss.
+pub(crate) const ACCEPTED: &str = "switch/accepted";
+/// The beginnings of the keys that change how writes are judged.
+const JUDGING: [&str; 3] = ["module/", "rule/", "config/"];
+
+#[derive(Debug, Default)]
+pub(crate) struct Content {
+    pub(crate) records: BTreeMap<String, Record>,
+    pub(crate) position: Option<Position>,
+    /// The end of the last read.
+    pub(crate) read_at: Option<Instant>,
+    /// The log start, when it was last asked for.
+    pub(crate) start: i64,
+    /// True if the leader may have acknowledged records that it does not serve yet.
+    pub(crate) is_lagging: bool,
+    /// True if another topic has its name now.
+    pub(crate) is_replaced: bool,
+    /// The offset after the last record that changes how writes are judged.
+    pub(crate) revision: i64,
+    /// Rises with each change of a record outside of `switch/`.
+    pub(crate) changes: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Record {
+    pub(crate) offset: i64,
+    pub(crate) read: Instant,
+    pub(crate) value: Bytes,
+}
+
+/// The offset and the value of the last record of each key.
+#[derive(Default)]
+pub(super) struct Changes(BTreeMap<String, (i64, Option<Bytes>)>);
+
+impl table::Changes for Changes {
+    fn add(&mut self, offset: i64, key: String, value: Option<&[u8]>) {
+        self.0.insert(key, (offset, value.map(Bytes::copy_from_slice)));
+    }
+}
+
+impl Content {
+    pub(super) fn apply(&mut self, Read { changes, is_whole, position }: Read<Changes>) {
+        if is_whole {
+            self.records.clear();
+            (self.revision, self.changes) = (0, self.changes + 1);
+        }
+        for (key, (offset, value)) in changes.0 {
+            self.changes += u64::from(!key.starts_with(PREFIX));
+            if JUDGING.iter().any(|kind| key.starts_with(kind)) {
+                self.revision = self.revision.max(offset.saturating_add(1));
+            }
+            match value {
+                Some(value) => self.records.insert(key, Record { offset, read: Instant::now(), value }),
+                None => self.records.remove(&key),
+            };
+        }
+        (self.position, self.read_at) = (Some(position), Some(Instant::now()));
+    }
+
+    pub(crate) fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Record)> {
+        self.records.range(prefix.to_owned()..).take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    /// Returns the offset after the last record that was read.
+    pub(crate) fn end(&self) -> i64 {
+        self.position.map_or(0, |position| position.offset)
+    }
+
+    /// Returns true if nothing shows that a gateway has served this cluster.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.position.is_some() && self.records.keys().all(|key| key.starts_with(STANDBY))
+    }
+}
+
+/// Returns true for the key of a module, of a piece of its file, or of its selection by a topic.
+pub(crate) fn is_rule(key: &str) -> bool {
+    JUDGING.iter().chain(&["module-piece/"]).any(|kind| key.starts_with(kind))
+}

@@ -1,0 +1,125 @@
+//! Gateways of the release b0127c61 are replaced one by one under load, before a switch and after one.
+
+use crate::gateway_faults::load::Load;
+use crate::gateway_faults::repeat_during;
+use crate::gateway_faults::rules::require_ids;
+use crate::gateway_faults::site::eventually;
+use crate::gateway_outages::traffic::{self, Traffic, check_rule};
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use verbatim_tests::gateway::{Gateway, free_ports};
+use verbatim_tests::kafka::{Kafka, STEADY};
+use verbatim_tests::migration::Migrating;
+use verbatim_tests::proxy::balancer::Balancer;
+use verbatim_tests::{BesideLog as _, announce, programs, tools};
+
+const RELEASE: &str = "verbatim-b0127c61";
+const TOPIC: &str = "orders";
+/// The topics that get a rule at the new and at the old gateway of a mixture.
+const LATER: [&str; 2] = ["first", "second"];
+
+struct Site {
+    old: Kafka,
+    new: Kafka,
+    front: SocketAddr,
+    addresses: [SocketAddr; 2],
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn gateways_are_replaced_before_a_switch() -> anyhow::Result<()> {
+    replace(false)
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn gateways_are_replaced_after_a_switch() -> anyhow::Result<()> {
+    replace(true)
+}
+
+fn replace(has_switched: bool) -> anyhow::Result<()> {
+    let (Some(release), true) = (tools::find(RELEASE)?, Load::is_installed()?) else { return Ok(()) };
+    let start = |own: &[&str]| Kafka::start_with(1, &[STEADY, own].concat());
+    let Some((old, new)) = start(&[])?.zip(start(&["cluster.id=dGhlLW5ldy1jbHVzdGVyIQ"])?) else {
+        return Ok(());
+    };
+    LATER.into_iter().chain([TOPIC]).try_for_each(|topic| traffic::create(&old, topic))?;
+    let (site, today) = (
+        Site { old, new, front: free_ports()?, addresses: [free_ports()?, free_ports()?] },
+        programs::verbatim()?,
+    );
+    let [first, second] = site.addresses.map(|address| site.gateway(release.program(), address));
+    let (mut gateways, _balancer) = ([first?, second?], Balancer::start(site.front, site.addresses)?);
+    require_ids(&gateways[0], &[TOPIC])?;
+    let traffic = Traffic::start(&site.front.to_string(), TOPIC)?;
+    let check = |gateways: &[Gateway; 2], topics: &[&str]| {
+        traffic.wait_for_progress()?;
+        gateways.iter().try_for_each(|gateway| topics.iter().try_for_each(|topic| check_rule(gateway, topic)))
+    };
+    let direction = if has_switched { "--back" } else { "" };
+    let result = repeat_during(
+        Duration::from_millis(50),
+        || traffic.feed(),
+        || {
+            if has_switched {
+                traffic.wait_for_progress()?;
+                site.migrate(release.program(), "--yes")?.end(0)?;
+            }
+            check(&gateways, &[TOPIC])?;
+            site.upgrade(&mut gateways[0])?;
+            for (gateway, topic) in gateways.iter().zip(LATER) {
+                require_ids(gateway, &[topic])?;
+                check(&gateways, &[TOPIC, topic]).with_context(|| format!("a deployment for {topic}"))?;
+            }
+            let named = format!(":{} runs an earlier release", gateways[1].address().port());
+            site.migrate(today, &format!("--yes {direction}"))?.end(1)?.says(&[&named])?;
+            site.upgrade(&mut gateways[1])?;
+            check(&gateways, &[TOPIC, LATER[0], LATER[1]])?;
+            eventually("plan", || site.migrate(today, &format!("--dry-run {direction}"))?.end(0))?;
+            site.migrate(today, &format!("--yes {direction}"))?.end(0)?;
+            check(&gateways, &[TOPIC, LATER[0], LATER[1]])
+        },
+    );
+    let result = result.and_then(|()| traffic.check_records());
+    gateways.iter().fold(result, |result, gateway| result.beside(&gateway.bootstrap(), || gateway.log()))
+}
+
+impl Site {
+    fn gateway(&self, program: &Path, address: SocketAddr) -> anyhow::Result<Gateway> {
+        let mut command = Command::new(program);
+        command.args([
+            "gateway",
+            "--bootstrap-server",
+            &self.old.bootstrap(),
+            "--target",
+            &self.new.bootstrap(),
+        ]);
+        command.args(["--listen", &address.to_string(), "--advertise", &self.front.to_string()]);
+        Gateway::start_command(command)
+    }
+
+    fn upgrade(&self, gateway: &mut Gateway) -> anyhow::Result<()> {
+        gateway.stop()?;
+        *gateway = self.gateway(programs::verbatim()?, gateway.address())?;
+        announce(&format!("gateway_upgrade: replaced {}", gateway.address()));
+        Ok(())
+    }
+
+    fn migrate(&self, program: &Path, options: &str) -> anyhow::Result<Migrating> {
+        let mut command = Command::new(program);
+        command.args([
+            "migrate",
+            "--direct",
+            "--live",
+            "--source",
+            &self.old.bootstrap(),
+            "--target",
+            &self.new.bootstrap(),
+        ]);
+        command.args(["--topics", "[a-z]+", "--hold-ms", "25000"]).args(options.split_whitespace());
+        Migrating::start(command)
+    }
+}
