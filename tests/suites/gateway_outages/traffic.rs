@@ -125,8 +125,8 @@ impl Traffic {
     }
 
     fn read(&self) -> anyhow::Result<Vec<String>> {
-        // Without -E, it ends if the first address of a broker is down.
-        let arguments = ["-C", "-E", "-b", &self.bootstrap, "-t", self.topic, "-e"];
+        // Without -E, it ends if the first address of a broker is down. Only an empty fetch shows it the end of a partition.
+        let arguments = ["-C", "-E", "-b", &self.bootstrap, "-t", self.topic, "-e", "-Xfetch.wait.max.ms=10"];
         Ok(tools::find("kcat")?.context("no kcat")?.succeed(&arguments)?.lines().map(str::to_owned).collect())
     }
 }
