@@ -13,6 +13,10 @@ UNOPTIMIZED_TESTS = RUSTC_WRAPPER="$${RUSTC_WRAPPER:-$(CURDIR)/tests/tools/unopt
 # Tests spend half of their time waiting for other programs.
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 
+# These suites switch gateways within the default hold. They run after the others, and only two tests at a time.
+SWITCHING = live:: gateway_differential:: gateway_state::
+RUN_TESTS = $(CARGO) test $(QUICK) --no-fail-fast
+
 # The tests in the folders `tests` of guest/, host/compression, host/engine and host/log. They depend on few crates, so that
 # after most changes they need not be compiled again.
 FAST_TESTS = bindings codecs engine hostile properties records redact suite vectors
@@ -47,7 +51,8 @@ prepare: setup ## compile the tests and install their tools, without running the
 	@$(MAKE) --no-print-directory tools & $(UNOPTIMIZED_TESTS) $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
 
 test: prepare ## run all tests except the long ones, including those with real clients
-	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast
+	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh sh -c '$(RUN_TESTS) -- $(SWITCHING:%=--skip %); \
+		status=$$?; $(RUN_TESTS) --tests -- --test-threads 2 $(SWITCHING) && exit $$status'
 
 check: setup ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check
@@ -55,7 +60,7 @@ check: setup ## check formatting, run clippy and the fast tests; for use during 
 	$(CARGO) test $(QUICK) --quiet $(FAST_TESTS:%=--test %)
 
 tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus); tests without their tool are skipped
-	@for tool in clang kcat kerberos kafka python node go prometheus readers applications; do sh tests/tools/$$tool.sh || true; done
+	@for tool in clang kcat kerberos kafka python node go prometheus readers defaults applications; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
 	@sh tests/tools/zookeeper.sh 2.8.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done

@@ -1,5 +1,6 @@
-//! Compares four routes from Java's clients to one broker: `direct`, `gateway`, the gateway with the rule `json-schema`, and
-//! `kroxylicious` without a filter. The values are 1 KiB of JSON, and latency is measured at 1,000 of them per second. The part `idle`
+//! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with the rule `json-schema`, and
+//! `kroxylicious` without a filter. The part `switch` compares a gateway with `--target` before and after a switch.
+//! The values are 1 KiB of JSON, and latency is measured at 1,000 of them per second. The part `idle`
 //! measures the memory for connections.
 //!
 //! The routes take turns, and the first round only warms them up. Each figure is the median of the rounds, and ratios are formed
@@ -24,6 +25,7 @@ use verbatim_tests::client::Client;
 use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::load::setting;
+use verbatim_tests::migration::live::Plain;
 use verbatim_tests::parts::is_selected;
 use verbatim_tests::{run, tools, wait_for, workspace};
 
@@ -79,10 +81,14 @@ fn main() -> anyhow::Result<()> {
     ensure!(rounds > 0 && percent > 0, "VERBATIM_BENCH_ROUNDS and VERBATIM_BENCH_PERCENT must be at least 1");
     let Some(kafka) = Kafka::start_with(1, &[STEADY, BROKER].concat())? else { return Ok(()) };
     let routes = compare(&kafka, rounds, percent)?;
+    let switching = is_selected("switch").then(|| around_switch(rounds, percent)).transpose()?;
     let idle = is_selected("idle").then(|| idle(&kafka, CONNECTIONS * percent / 100)).transpose()?;
     let folder = workspace().join("target/bench");
     fs::create_dir_all(&folder)?;
-    Ok(fs::write(folder.join("gateway.json"), format!("{:#}\n", json!({ "routes": routes, "idle": idle })))?)
+    Ok(fs::write(
+        folder.join("gateway.json"),
+        format!("{:#}\n", json!({ "routes": routes, "switch": switching, "idle": idle })),
+    )?)
 }
 
 fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
@@ -100,20 +106,53 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     if is_selected("json-schema") {
         deploy(&gateway, &broker, "json-schema")?;
     }
-    let mut clients = Clients::start(percent)?;
-    for round in 0..=rounds {
-        for route in &mut routes {
-            bench::create_topic(&broker, route.name, PARTITIONS)?;
-            let measured = clients.measure(route)?;
-            println!("round {round}, {}: {}", route.name, json!(measured));
-            route.rounds.extend((round > 0).then_some(measured));
-            bench::delete_topic(&broker, route.name)?;
-        }
-    }
+    take_turns(&broker, &mut routes, rounds, percent)?;
     let judged = gateway.metric(r#"verbatim_gateway_batches_total{verdict="accepted"}"#)?;
     ensure!((judged > 0) == is_selected("json-schema"), "the rule has judged {judged} batches");
     print_table(&routes);
     gateway.stop().map(|()| routes)
+}
+
+fn around_switch(rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
+    let (mut site, mut all) =
+        (Plain::start(1, [Duration::ZERO; 2])?.context("Kafka is missing")?, Vec::new());
+    for name in ["with-target", "switched"] {
+        if name == "switched" {
+            bench::create_topic(&bench::client(site.active())?, "moved", 1)?;
+            site.end_switch(site.migrate("--yes")?)?;
+        }
+        let direct = Route {
+            name: "direct",
+            address: site.active().bootstrap().parse()?,
+            proxy: None,
+            rounds: Vec::new(),
+        };
+        let own = Route {
+            name,
+            address: site.gateway.address(),
+            proxy: Some(site.gateway.process()),
+            rounds: Vec::new(),
+        };
+        let mut routes = [direct, own];
+        take_turns(&bench::client(site.active())?, &mut routes, rounds, percent)?;
+        print_table(&routes);
+        all.extend(routes);
+    }
+    Ok(all)
+}
+
+fn take_turns(broker: &Client, routes: &mut [Route], rounds: u64, percent: u64) -> anyhow::Result<()> {
+    let mut clients = Clients::start(percent)?;
+    for round in 0..=rounds {
+        for route in &mut *routes {
+            bench::create_topic(broker, route.name, PARTITIONS)?;
+            let measured = clients.measure(route)?;
+            println!("round {round}, {}: {}", route.name, json!(measured));
+            route.rounds.extend((round > 0).then_some(measured));
+            bench::delete_topic(broker, route.name)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deploys the rule for a topic's name, where it stays while the topic is deleted and created.

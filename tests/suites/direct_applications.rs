@@ -3,7 +3,7 @@
 //! After the migration, each one continues on both sides with the same input. The run at the source has never moved, and the
 //! one at the target must have the same results.
 
-mod connect;
+pub(crate) mod connect;
 mod streams;
 
 use crate::direct_readers::side::{Name, PATIENCE, Side};

@@ -96,18 +96,18 @@ fn strike_and_swap(
 }
 
 /// Repeats a step in another thread until the work is done.
-pub(crate) fn repeat_during(
+pub(crate) fn repeat_during<T>(
     interval: Duration,
     mut step: impl FnMut() -> anyhow::Result<()> + Send,
-    work: impl FnOnce() -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     thread::scope(|scope| {
         let (working, done) = mpsc::channel::<()>();
         let repeating = scope.spawn(move || {
             while done.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 step()?;
             }
-            Ok(())
+            anyhow::Ok(())
         });
         let result = work();
         drop(working);

@@ -3,9 +3,12 @@
 mod cases;
 mod commits;
 mod faults;
+mod flink;
 mod kept;
 mod ledger;
+mod libraries;
 mod producers;
 mod raw;
 mod refusals;
 mod round_trips;
+mod size;

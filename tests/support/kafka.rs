@@ -10,6 +10,7 @@ pub mod sources;
 pub mod target;
 pub mod zookeeper;
 
+use crate::bench::JAVA_OPTIONS;
 use crate::client::Client;
 use crate::host::free_address;
 use crate::proxy::Proxy;
@@ -25,6 +26,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
+
+/// A setting for brokers with thousands of partitions, which need Java's optimizing compiler and a larger heap.
+pub const STRONG: &str = "java=strong";
 
 /// The time limit for starting and stopping a broker.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -353,6 +357,9 @@ impl Kafka {
         let settings = fs::read_to_string(self.properties_of(id))?;
         command.envs(
             settings.lines().find(|line| line.starts_with("-D")).map(|line| ("JDK_JAVA_OPTIONS", line)),
+        );
+        command.envs(
+            settings.contains(STRONG).then_some((JAVA_OPTIONS, "-XX:TieredStopAtLevel=4 -Xms2g -Xmx2g")),
         );
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         self.broker(id)?.child = Some(child);

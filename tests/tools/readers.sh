@@ -54,5 +54,5 @@ failed=
 install java "$source/Reader.java"
 install python "$source"/*.py "$source/requirements.txt"
 install node "$source/kafkajs.cjs"
-install go "$source"/go/*
+install go "$source"/go/*.*
 [ -z "$failed" ] || fail "the tests will omit readers that cannot be installed; see$failed"

@@ -34,6 +34,7 @@ mod estimate;
 mod fencing;
 mod finish;
 mod groups;
+mod hold_steps;
 mod host;
 mod last_look;
 mod leftovers;

@@ -159,6 +159,14 @@ impl Brokers {
         Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
     }
 
+    pub(crate) fn running(&self, role: Role, id: i32) -> Option<Broker> {
+        let state = self.state();
+        Some(Broker {
+            id,
+            address: state.nodes.get(&(role, id)).filter(|node| node.is_running)?.address.clone(),
+        })
+    }
+
     /// Returns the ids that a cluster has never named, with the ports that clients are told.
     pub(crate) fn absent_from(&self, role: Role) -> BTreeMap<i32, u16> {
         let state = self.state();

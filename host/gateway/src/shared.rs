@@ -13,6 +13,7 @@ use crate::clients::Clients;
 use crate::config::{Config, Role};
 use crate::continued::Continued;
 use crate::counters::Counters;
+use crate::detours::Detours;
 use crate::problems::Problems;
 use crate::rules::Rules;
 use crate::side::Side;
@@ -25,6 +26,7 @@ pub(crate) struct Shared {
     pub(crate) target: Option<Side>,
     pub(crate) switch: Participant,
     pub(crate) continued: Continued,
+    pub(crate) detours: Detours,
     pub(crate) brokers: Brokers,
     pub(crate) clients: Clients,
     pub(crate) modules: Arc<Modules>,
@@ -54,6 +56,7 @@ impl Shared {
             limits: config.limits,
             bootstrap,
             target,
+            detours: Detours::default(),
             continued: Continued::default(),
             brokers,
             clients: Clients::default(),

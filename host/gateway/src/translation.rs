@@ -1,10 +1,11 @@
-//! Lets running clients go on at another cluster with the ids and epochs that they know. To them, all leaders and coordinators have moved.
+//! Lets running clients go on at another cluster with the ids and epochs that they know.
 
 pub(crate) mod brokers;
 mod commits;
 pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;
+pub(crate) mod pieces;
 pub(crate) mod producers;
 pub(crate) mod resets;
 pub(crate) mod transactions;
@@ -13,18 +14,19 @@ pub(crate) mod uses;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use verbatim_client::cluster::Partition;
+use bytes::Bytes;
+use verbatim_client::cluster::{Broker, Partition};
 use verbatim_net::server::relay::Requests;
-use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 use verbatim_protocol::shape::fields::{Fields, Shapes};
 use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
-use verbatim_switch::{Era, Participant};
+use verbatim_protocol::{ApiKey, ErrorCode};
+use verbatim_switch::{Era, KeyType};
 
 use crate::shared::Shared;
-use crate::upstream::Upstream;
+use crate::upstream::pool::{Coordinated, Pool};
 
 const ERROR: &str = "error_code";
 const TOPIC: &str = "name";
@@ -81,24 +83,58 @@ pub(crate) fn shapes(key: i16) -> Option<Shapes> {
 
 /// One request whose response the gateway awaits. The broker always sees it, and thus checks the client's permissions.
 pub(crate) struct Exchange<'a, 'b> {
-    pub(crate) switch: &'a Participant,
+    pub(crate) shared: &'a Shared,
     pub(crate) era: &'a Era,
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) shapes: Shapes,
     pub(crate) client: &'a mut Requests<'b, Shared>,
-    pub(crate) upstream: &'a mut Upstream<'b>,
+    pub(crate) pool: &'a mut Pool<'b>,
 }
 
 impl Exchange<'_, '_> {
+    /// Asks the coordinator. A client keeps the one that it knows until it gets an error, which some take for a reason to rejoin.
     async fn ask(&mut self, request: Fields) -> anyhow::Result<Fields> {
         let delay = Duration::from_millis(rebalance_ms(&request).unwrap_or(0));
-        Ok(self.shapes.response(self.version, self.upstream.ask(request.into_frame(), delay).await?)?)
+        let subject = if self.era.number > 0 { coordinated(self.key, &request) } else { None };
+        let (asked, frame) = (self.pool.coordinator(subject.as_ref()), request.into_frame());
+        let response = self.ask_at(&asked, frame.clone(), delay).await?;
+        let Some(subject) =
+            subject.filter(|_| errors(&response).any(|code| code == ErrorCode::NotCoordinator.number()))
+        else {
+            return Ok(response);
+        };
+        let found = self.era.site.coordinator(subject.0, &subject.1).await.filter(|id| *id != asked.id);
+        match found.and_then(|id| self.shared.brokers.running(self.shared.side(self.era).role, id)) {
+            Some(broker) if self.pool.to(&broker).await.is_ok() => {
+                self.pool.set_coordinator(subject, broker.clone());
+                self.ask_at(&broker, frame, delay).await
+            }
+            _ => Ok(response),
+        }
+    }
+
+    async fn ask_at(&mut self, broker: &Broker, frame: Bytes, delay: Duration) -> anyhow::Result<Fields> {
+        Ok(self.shapes.response(self.version, self.pool.to(broker).await?.ask(frame, delay).await?)?)
     }
 
     async fn wait<T>(&mut self, wait: impl Future<Output = T>) -> anyhow::Result<T> {
         self.client.unless_closed(wait).await.context("the client has given up its request")
     }
+}
+
+/// Returns what decides the coordinator of a request, unless it has several groups.
+fn coordinated(key: i16, request: &Fields) -> Option<Coordinated> {
+    let is_of_transaction =
+        [ApiKey::InitProducerId.number(), ADD_PARTITIONS_TO_TXN, ADD_OFFSETS_TO_TXN, END_TXN].contains(&key);
+    let (kind, field) = if is_of_transaction {
+        (KeyType::Transaction, "transactional_id")
+    } else {
+        (KeyType::Group, "group_id")
+    };
+    let mut names = request.all(&[field]);
+    let only = names.next().filter(|_| names.next().is_none())?;
+    Some((kind, only.text().to_owned()))
 }
 
 /// Returns the time for which a member's join may wait. Version 0 of JoinGroup has only the session.

@@ -1,16 +1,19 @@
 //! A client's connection to a broker. The gateway logs in by itself, so that it needs the client neither to renew nor to replace it.
 
 pub(crate) mod expected;
+pub(crate) mod pool;
 
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use tokio::io::AsyncWriteExt as _;
+use futures_util::future::OptionFuture;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use verbatim_client::BoxFuture;
-use verbatim_net::Writer;
+use verbatim_client::cluster::Broker;
 use verbatim_net::client::{Channel, ClientError, Security};
+use verbatim_net::{Reader, Writer};
 use verbatim_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -26,38 +29,47 @@ const WRITE_MAX: Duration = Duration::from_secs(60);
 const RENEWAL_MAX: Duration = Duration::from_secs(330);
 /// Apache Kafka lets a client authenticate again only once a second.
 const SESSION_MIN: Duration = Duration::from_millis(1_100);
+const LOGIN_BYTES_MAX: usize = 1 << 20;
 /// The first version with the lifetime of a session.
 const SASL_VERSION: i16 = 1;
 
 pub(crate) const NO_LEASE: &str = "the gateway has not read its rules and its route in time";
 
 pub(crate) struct Upstream<'a> {
-    address: String,
-    pub(crate) security: Security,
-    pub(crate) writer: Writer,
+    broker: Broker,
+    security: Security,
+    writer: Writer,
+    /// The other half, until the login has succeeded. A broker that refuses it then ends no other connection of the client.
+    reader: Option<Reader>,
     queue: Queue<'a>,
+    /// The time of the last request.
+    used: Instant,
     /// The time from which on the session is renewed before a request.
     due: Option<Instant>,
 }
 
 impl<'a> Upstream<'a> {
     /// Connects and logs in. `greeting` is the client's ApiVersions request, which tells the broker the name of its software.
-    pub(crate) async fn open(
-        address: String,
+    async fn open(
+        broker: Broker,
         security: Security,
         greeting: Option<Bytes>,
         queue: Queue<'a>,
     ) -> Result<Self, ClientError> {
-        within("connection", CONNECT_MAX, async {
-            let (reader, writer) = security.open(&address).await?;
-            queue.send(Expected::From(reader)).await.map_err(closed)?;
-            let mut upstream = Self { address, security, writer, queue, due: None };
+        let mut upstream = within("connection", CONNECT_MAX, async {
+            let (reader, writer) = security.open(&broker.address).await?;
+            let (reader, used) = (Some(reader), Instant::now());
+            let mut upstream = Self { broker, security, writer, reader, queue, used, due: None };
             if let Some(greeting) = greeting {
                 upstream.exchange(framed(greeting)).await?;
             }
             upstream.log_in().await.map(|()| upstream)
         })
-        .await
+        .await?;
+        if let Some(reader) = upstream.reader.take() {
+            upstream.queue.send(Expected::From(upstream.broker.id, reader)).await.map_err(closed)?;
+        }
+        Ok(upstream)
     }
 
     async fn log_in(&mut self) -> Result<(), ClientError> {
@@ -67,33 +79,25 @@ impl<'a> Upstream<'a> {
         Ok(())
     }
 
-    /// Forwards a request of the client.
-    pub(crate) async fn send(&mut self, frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
-        if self.due.is_some_and(|due| due <= Instant::now()) {
+    /// Renews the session if that is due. No request must be announced before this.
+    async fn prepare(&mut self) -> Result<(), ClientError> {
+        self.used = Instant::now();
+        if self.due.is_some_and(|due| due <= self.used) {
             Box::pin(within("authentication", RENEWAL_MAX, self.log_in())).await?;
         }
-        self.write(frame, expected).await
+        Ok(())
     }
 
     /// Forwards a request of the client, and returns the response to the caller. The broker may have to wait for `delay` first.
     pub(crate) async fn ask(&mut self, frame: Bytes, delay: Duration) -> Result<Bytes, ClientError> {
-        let (sender, response) = oneshot::channel();
-        self.send(framed(frame), Expected::Own(sender)).await?;
+        self.prepare().await?;
+        let response = self.submit(framed(frame)).await?;
         // Meanwhile, no one notices that the client has gone.
         within("response", WRITE_MAX + delay, async { response.await.map_err(|_| closed("by the broker")) })
             .await
     }
 
-    /// Waits until all earlier requests are answered.
-    pub(crate) async fn catch_up(&mut self) {
-        let (sender, reached) = oneshot::channel();
-        // The next request notices a connection that has ended.
-        _ = self.queue.send(Expected::Reached(sender)).await;
-        _ = reached.await;
-    }
-
-    async fn write(&mut self, mut frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
-        self.queue.send(expected).await.map_err(closed)?;
+    async fn write(&mut self, mut frame: impl Buf) -> Result<(), ClientError> {
         within("progress of a request", WRITE_MAX, async {
             self.writer.write_all_buf(&mut frame).await.map_err(closed)?;
             self.writer.flush().await.map_err(closed)
@@ -101,10 +105,19 @@ impl<'a> Upstream<'a> {
         .await
     }
 
-    async fn exchange(&mut self, frame: impl Buf) -> Result<Bytes, ClientError> {
+    async fn submit(&mut self, frame: impl Buf) -> Result<oneshot::Receiver<Bytes>, ClientError> {
         let (sender, response) = oneshot::channel();
-        self.write(frame, Expected::Own(sender)).await?;
-        response.await.map_err(|_| closed("by the broker"))
+        self.queue.send(Expected::Own(self.broker.id, sender)).await.map_err(closed)?;
+        self.write(frame).await.map(|()| response)
+    }
+
+    async fn exchange(&mut self, frame: impl Buf) -> Result<Bytes, ClientError> {
+        if self.reader.is_none() {
+            return self.submit(frame).await?.await.map_err(|_| closed("by the broker"));
+        }
+        self.write(frame).await?;
+        let response = OptionFuture::from(self.reader.as_mut().map(first_response)).await;
+        response.flatten().ok_or_else(|| closed("by the broker"))
     }
 
     async fn call<R: RequestBody>(&mut self, request: R) -> Result<R::Response, ClientError> {
@@ -117,7 +130,7 @@ impl<'a> Upstream<'a> {
 
 impl Channel for Upstream<'_> {
     fn address(&self) -> &str {
-        &self.address
+        &self.broker.address
     }
 
     fn is_encrypted(&self) -> bool {
@@ -139,9 +152,16 @@ impl Channel for Upstream<'_> {
     }
 }
 
+async fn first_response(reader: &mut Reader) -> Option<Bytes> {
+    let length =
+        usize::try_from(reader.read_i32().await.ok()?).ok().filter(|length| *length <= LOGIN_BYTES_MAX)?;
+    let mut frame = vec![0; length];
+    reader.read_exact(&mut frame).await.ok().map(|_| frame.into())
+}
+
 /// Puts the length before a frame.
 pub(crate) fn framed(frame: Bytes) -> impl Buf {
-    std::io::Cursor::new(i32::try_from(frame.len()).unwrap_or(i32::MAX).to_be_bytes()).chain(frame)
+    Buf::chain(std::io::Cursor::new(i32::try_from(frame.len()).unwrap_or(i32::MAX).to_be_bytes()), frame)
 }
 
 async fn within<T>(

@@ -100,10 +100,12 @@ impl GroupState {
 
 impl Listing {
     pub(crate) async fn of(cluster: &Cluster) -> Self {
-        let listed = cluster.list_groups().await;
+        let names = [OFFSETS_TOPIC.to_owned()];
+        let (listed, found) =
+            tokio::join!(biased; cluster.list_groups(), cluster.topics(Topics::Named(&names)));
         // Not every user may describe this topic.
-        let found = cluster.topics(Topics::Named(&[OFFSETS_TOPIC.to_owned()])).await.unwrap_or_default();
-        let offline = found.iter().flat_map(|topic| &topic.partitions).filter(|one| one.leader < 0).count();
+        let partitions = found.iter().flatten().flat_map(|topic| &topic.partitions);
+        let offline = partitions.filter(|one| one.leader < 0).count();
         Self { listed, offline }
     }
 

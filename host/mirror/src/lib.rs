@@ -18,6 +18,7 @@ mod former;
 mod groups;
 mod identity;
 pub mod inventory;
+mod leaders;
 pub mod metrics;
 pub mod mirror;
 #[doc(hidden)]

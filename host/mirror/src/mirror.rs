@@ -140,14 +140,16 @@ impl Mirror {
     /// [inventory](Mirror::inventory) then shows the result. It does not wait for records. Cancel safe.
     pub fn refresh(&self) -> verbatim_client::BoxFuture<'_, ()> {
         Box::pin(async {
-            let MirrorContext { looks, commits, config, .. } = &*self.context;
-            let committed = async {
-                if !config.groups.is_empty() {
-                    commits.next().await;
-                }
-            };
-            self.stop.run_until_cancelled(async { tokio::join!(looks.next(), committed) }).await;
+            tokio::join!(self.stop.run_until_cancelled(self.context.looks.next()), self.copy_offsets());
         })
+    }
+
+    /// Does the same only for the committed offsets.
+    #[doc(hidden)]
+    pub async fn copy_offsets(&self) {
+        if !self.context.config.groups.is_empty() {
+            self.stop.run_until_cancelled(self.context.commits.next()).await;
+        }
     }
 
     /// Returns a view of both clusters that outlasts the mirror.

@@ -327,7 +327,14 @@ impl Verifier {
                     let Both { source, target } = entry.bounds();
                     (stood.source.bounds, stood.target.bounds) = (source, target);
                     let (partition, permits) = (planned.partition, planned.permits);
-                    jobs.push(Job { partition, stood, permits, saved: entry.saved, from: None });
+                    jobs.push(Job {
+                        partition,
+                        stood,
+                        permits,
+                        saved: entry.saved,
+                        from: None,
+                        promoted_at: None,
+                    });
                 }
             }
         }

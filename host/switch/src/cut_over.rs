@@ -1,10 +1,14 @@
 //! The command's part in a switch. Each step can be dropped at any time: the gateways then end the attempt by themselves.
 
 mod abilities;
+mod adoption;
 mod findings;
+mod forecast;
+mod gap;
 mod handing_over;
 mod holding;
 mod next_handover;
+mod obstacles;
 mod roll_call;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +23,10 @@ use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use self::abilities::Abilities;
+use self::adoption::Adoption;
 pub use self::findings::Findings;
+use self::forecast::Forecast;
+use self::gap::Gap;
 use crate::era::{Era, Settled};
 use crate::gate::only_while;
 use crate::report::Report;
@@ -43,28 +50,38 @@ pub struct CutOver {
     /// The longest hold that the operator accepts.
     hold: Duration,
     progress: Mutex<Progress>,
+    adoption: Mutex<Adoption>,
 }
 
 #[derive(Debug, Default)]
 struct Progress {
     /// The last step that this command has proposed, with the attempt as far as it is prepared.
     route: Route,
-    /// The time at which the first clients were delayed.
+    /// The time at which it was stored, and that at which the first clients were delayed.
+    advanced: Option<Instant>,
     held: Option<Instant>,
     waits_for: Option<String>,
-    /// The last stable offsets of the selected partitions before the attempt.
+    /// The last stable offsets of the selected partitions before the hold.
     ends: BTreeMap<Partition, i64>,
+    /// The offset below which the source's uses are at the target.
+    copied: i64,
+    gap: Gap,
 }
 
 impl CutOver {
     pub fn new(source: &ClusterConfig, target: &ClusterConfig, hold: Duration) -> Self {
         let [source, target] = [source, target].map(|config| Arc::new(Site::new(config)));
-        Self { source, target, hold, progress: Mutex::default() }
+        Self { source, target, hold, progress: Mutex::default(), adoption: Mutex::default() }
     }
 
     /// Returns the reason for which the running step waits.
     pub fn waits_for(&self) -> Option<String> {
         lock(&self.progress).waits_for.clone()
+    }
+
+    /// Returns the longest hold of this attempt.
+    pub fn hold_max(&self) -> Duration {
+        Duration::from_millis(lock(&self.progress).route.attempt.hold_ms)
     }
 
     /// Returns the time from the beginning of the hold to its limit.
@@ -103,7 +120,7 @@ impl CutOver {
                 if reports.iter().any(Report::is_recent) {
                     reports.retain(Report::is_recent);
                 }
-                let found = self.examine(&route, &reports, scope).await?;
+                let (found, _) = self.examine(&Era::of(source, &route)?, &route, &reports, scope).await?;
                 // The operator may just have removed a cause.
                 let is_final = |report: &Report| {
                     report.checked.as_ref().is_some_and(|checked| checked.problems.is_empty())
@@ -128,12 +145,18 @@ impl CutOver {
                 && report.checked.as_ref().is_some_and(|checked| target.is_some() && checked.target == target)
         };
         let is_awaited = route.stage != Stage::Left && self.source.has_running(waits).await?;
-        Ok(self.source.used(Resource::Topic).into_keys().filter(|_| is_awaited).collect())
+        Ok(self.source.used_since(Resource::Topic, 0).into_iter().filter(|_| is_awaited).collect())
     }
 
-    async fn examine(&self, route: &Route, reports: &[Report], scope: &Scope) -> anyhow::Result<Findings> {
-        let era = Era::of(&self.source, route)?;
-        let survey = Survey::read(&era, scope).await?;
+    async fn examine(
+        &self,
+        era: &Era,
+        route: &Route,
+        reports: &[Report],
+        scope: &Scope,
+    ) -> anyhow::Result<(Findings, Survey)> {
+        let ids = Vec::from_iter(self.source.used_since(Resource::TransactionalId, 0));
+        let survey = Survey::read(era, scope, &ids).await?;
         let mut found = findings::of_clients(&survey, &era.handover, scope);
         let (ours, theirs) =
             tokio::join!(Abilities::read(&self.source, None), Abilities::read(&self.target, Some(&survey)));
@@ -149,13 +172,24 @@ impl CutOver {
             let has_gateways =
                 !findings::is_left(route, &theirs) && self.target.has_running(|_| true).await?;
             found.add_target(route, &theirs, has_gateways);
+            let forecast = Forecast::measure(&self.source, &self.target, scope).await?;
+            found.problems.extend(forecast.problem(found.hold(self.hold), self.hold));
+            found.pause = Some(forecast.pause());
         }
-        Ok(found)
+        Ok((found, survey))
     }
 
     /// Binds the gateways to the fate of the sealed copies. Only then may they be promoted.
     pub async fn announce_promotion(&self) -> anyhow::Result<()> {
         self.advance(Stage::Promoting).await
+    }
+
+    /// Releases the clients after this command has promoted all copies. Returns true if they have moved.
+    pub async fn switch(&self) -> anyhow::Result<bool> {
+        let attempt = lock(&self.progress).route.attempt.clone();
+        // The settlement repeats this if it fails.
+        _ = settlement::arrive(&self.target, &attempt).await;
+        self.settle().await
     }
 
     /// Ends this command's attempt, or one that awaits a promotion. Returns true if the clients have moved.
@@ -241,6 +275,7 @@ impl CutOver {
         let next = lock(&self.progress).route.then(stage);
         lock(&self.progress).route = next.clone();
         ensure!(self.source.propose(&next).await?, "the gateways or another command have ended this attempt");
+        lock(&self.progress).advanced = Some(Instant::now());
         Ok(())
     }
 

@@ -1,14 +1,16 @@
 //! The time between two switches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use verbatim_client::cluster::Partition;
 use verbatim_protocol::clock::now_ms;
 
-use crate::handover::Handover;
+use crate::handover::{Handover, Leader, Transactor};
+use crate::lock;
 use crate::route::Route;
 use crate::site::Site;
 use crate::stayed::Stayed;
@@ -40,6 +42,10 @@ pub struct Era {
     pub(crate) settled: Vec<OnceLock<(Settled, Instant)>>,
     /// What this gateway has tried to store about revoking members, by its key.
     pub(crate) commits: Mutex<BTreeMap<String, Commits>>,
+    /// The transactional ids of the handover, with the idle ones that have been used since.
+    pub(crate) transactors: Mutex<BTreeMap<String, Arc<Transactor>>>,
+    /// The partitions that no longer have the leader of the handover.
+    pub(crate) reelected: Mutex<BTreeSet<Partition>>,
 }
 
 /// The end of a group's move.
@@ -53,7 +59,8 @@ pub enum Settled {
 }
 
 impl Era {
-    pub(crate) fn new(site: &Arc<Site>, number: u16, handover: Handover) -> Self {
+    pub(crate) fn new(site: &Arc<Site>, number: u16, mut handover: Handover) -> Self {
+        let active = std::mem::take(&mut handover.transactors).into_iter();
         Self {
             number,
             site: Arc::clone(site),
@@ -65,6 +72,8 @@ impl Era {
             begun: Instant::now(),
             settled: vec![OnceLock::new(); handover.groups.len()],
             commits: Mutex::default(),
+            transactors: Mutex::new(active.map(|(name, one)| (name, Arc::new(one))).collect()),
+            reelected: Mutex::default(),
             handover,
         }
     }
@@ -77,6 +86,21 @@ impl Era {
             .transpose()?;
         let source = route.arrival.as_ref().map(|arrival| arrival.source.clone());
         Ok(Self { source, ..Self::new(site, route.era, handover.unwrap_or_default()) })
+    }
+
+    /// Returns the broker that has led a partition since the switch, as far as this process knows.
+    pub fn leader(&self, topic: &str, index: i32) -> Option<Leader> {
+        let leader = *self.handover.leaders.get(topic)?.get(usize::try_from(index).ok()?)?;
+        let reelected = lock(&self.reelected);
+        (reelected.is_empty() || !reelected.contains(&Partition { topic: topic.to_owned(), index }))
+            .then_some(leader)
+    }
+
+    /// Leaves it to the clients to find the leader of a partition.
+    pub fn forget_leader(&self, topic: &str, index: i32) {
+        if self.leader(topic, index).is_some() {
+            lock(&self.reelected).insert(Partition { topic: topic.to_owned(), index });
+        }
     }
 
     /// Returns true while requests from before the switch are to be expected.

@@ -6,7 +6,7 @@
 //! A gateway that cannot register has a provisional lease instead, which needs only reads. No deployment waits for it, so it reads
 //! again before each write. A switch waits for [`PROVISIONAL`] after its first step, from which on such a lease is not renewed.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,8 +14,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::era::Era;
+use crate::lock;
 use crate::mutant::Mutant;
 use crate::route::{Route, Stage};
+use crate::successors::Successors;
 
 /// Longer than the election of a new leader for the topic of the gateways.
 pub const LEASE: Duration = Duration::from_secs(30);
@@ -28,6 +30,7 @@ pub struct Gate {
     state: watch::Sender<State>,
     /// Asks for the next read of the topic before its time.
     pub(crate) wants_read: Notify,
+    successors: Mutex<Successors>,
 }
 
 /// The result of a read that began at this time.
@@ -89,7 +92,7 @@ impl Gate {
     pub(crate) fn new(era: Arc<Era>) -> Self {
         let (step, stage, registered, provisional, lease, in_flight, earlier) = Default::default();
         let state = State { era, step, stage, registered, provisional, lease, in_flight, earlier };
-        Self { state: watch::Sender::new(state), wants_read: Notify::new() }
+        Self { state: watch::Sender::new(state), wants_read: Notify::new(), successors: Mutex::default() }
     }
 
     /// Waits until the rules in force include each deployment that has succeeded before this call.
@@ -116,17 +119,19 @@ impl Gate {
 
     /// Does the same for a request that may begin a transaction. Only the coordinator knows if it does: producers use several gateways.
     pub async fn enter_transaction(&self, transactional_id: &str) -> Pass {
+        let arrived = Instant::now();
         loop {
             let pass = self.enter(true).await;
-            if pass.stage != Stage::Draining || Box::pin(pass.era.site.is_ongoing(transactional_id)).await {
+            let stage = pass.stage;
+            let waits = stage == Stage::Draining
+                || stage == Stage::Preparing
+                    && arrived.elapsed() < lock(&self.successors).delay(transactional_id);
+            if !waits || Box::pin(pass.era.site.is_ongoing(transactional_id)).await {
+                lock(&self.successors).admit(transactional_id);
                 return pass;
             }
             drop(pass);
-            _ = timeout(
-                DRAIN_INTERVAL,
-                self.state.subscribe().wait_for(|state| state.stage != Stage::Draining),
-            )
-            .await;
+            _ = timeout(DRAIN_INTERVAL, self.state.subscribe().wait_for(|state| state.stage != stage)).await;
         }
     }
 
@@ -167,7 +172,9 @@ impl Gate {
     pub(crate) fn follow(&self, route: &Route) {
         self.state.send_if_modified(|state| {
             let is_new = (state.step, state.stage) != (route.step, route.stage);
+            state.era.usage.renew_below(if route.stage == Stage::Serving { 0 } else { route.attempt.since });
             if is_new {
+                lock(&self.successors).follow(route);
                 state.earlier.retain(|changes| changes.strong_count() > 0);
                 state.earlier.push(Arc::downgrade(&std::mem::take(&mut state.in_flight)));
                 (state.step, state.stage) = (route.step, route.stage);

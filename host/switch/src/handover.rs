@@ -8,20 +8,36 @@ use serde::{Deserialize, Serialize};
 use crate::store::{BATCH_BYTES, Entry, Store, decode};
 use crate::usage::Membership;
 
+/// The sequences of one producer, by topic and partition.
+pub(crate) type Sequences = BTreeMap<String, BTreeMap<i32, NextSequence>>;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Handover {
     pub at_ms: i64,
     /// The id that clients know for each topic id of the cluster.
     pub topic_ids: BTreeMap<u128, u128>,
-    /// By the client's producer id, the topic and the partition.
-    pub(crate) sequences: BTreeMap<i64, BTreeMap<String, BTreeMap<i32, NextSequence>>>,
-    /// By transactional id.
-    pub transactors: BTreeMap<String, Transactor>,
+    /// By the id that an idempotent producer knows.
+    pub(crate) sequences: BTreeMap<i64, Sequences>,
+    /// The transactional ids that were used during the cut-over. The name makes b0127c61 refuse what it would misread.
+    #[serde(rename = "active", alias = "transactors")]
+    pub(crate) transactors: BTreeMap<String, Transactor>,
+    /// The beginning of the keys that have all others. A handover of b0127c61 has none.
+    #[serde(default)]
+    pub(crate) idle: Option<String>,
+    /// The leaders of the copies, by topic and partition.
+    #[serde(default)]
+    pub(crate) leaders: BTreeMap<String, Vec<Leader>>,
     /// The groups with members, sorted by id.
     pub(crate) groups: Vec<Group>,
     /// The topics that the former cluster had, and that did not move.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) stayed: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leader {
+    pub id: i32,
+    pub epoch: i32,
 }
 
 /// The sequence number after the last one that a producer has stored in a partition.
@@ -43,7 +59,7 @@ pub struct Identity {
 }
 
 /// The latest producer with a transactional id. All earlier ones are fenced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transactor {
     pub at_client: Identity,
     pub at_cluster: Identity,
@@ -52,6 +68,8 @@ pub struct Transactor {
     /// The identity before `at_client`, if that has another id because of an earlier switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) carried: Option<Identity>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) sequences: Sequences,
 }
 
 impl Identity {
@@ -72,6 +90,9 @@ pub(crate) struct Group {
     pub(crate) id: String,
     /// The assignor of a classic group.
     pub(crate) protocol: Option<String>,
+    /// The protocol type, unless the members are consumers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) protocol_type: Option<String>,
     pub(crate) members: Vec<Member>,
     /// In any other group, the last stable offsets of its partitions shortly before the switch, by topic and index.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -102,17 +123,17 @@ impl Member {
 }
 
 impl Handover {
-    pub fn next_sequence(&self, producer: i64, topic: &str, partition: i32) -> Option<NextSequence> {
-        self.sequences.get(&producer)?.get(topic)?.get(&partition).copied()
-    }
-
     /// Returns true if the topic with this id at the cluster was created after the switch. Some clusters have no ids.
     pub fn is_new_topic(&self, id: u128) -> bool {
         id != 0 && !self.topic_ids.is_empty() && !self.topic_ids.contains_key(&id)
     }
 
     pub(crate) fn read(store: &Store, prefix: &str) -> anyhow::Result<Self> {
-        decode(prefix, &Vec::from_iter(store.under(prefix).into_values()).concat())
+        let mut read: Self = decode(prefix, &Vec::from_iter(store.under(prefix).into_values()).concat())?;
+        for one in read.transactors.values_mut().filter(|_| read.idle.is_none()) {
+            one.sequences = read.sequences.remove(&one.at_client.id).unwrap_or_default();
+        }
+        Ok(read)
     }
 
     pub(crate) fn entries(&self, prefix: &str) -> anyhow::Result<Vec<Entry>> {

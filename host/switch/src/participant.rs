@@ -211,7 +211,9 @@ impl Participant {
         loop {
             sleep(2 * BRISK).await;
             let route = here.route().unwrap_or_default();
-            let phase = Some((route.attempt.id.clone(), route.stage > Stage::Preparing));
+            // A command that waits for transactions keeps taking steps.
+            let phase =
+                Some((route.attempt.id.clone(), (route.stage <= Stage::Preparing).then_some(route.step)));
             if phase != timed {
                 (timed, since) = (phase, Instant::now());
             }

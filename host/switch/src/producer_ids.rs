@@ -1,7 +1,7 @@
 //! Keeps the producer ids of different eras apart, without a table.
 //!
 //! A client's id has the era that issued it above the cluster's 40 bits. In any other era, the producer writes under an id that no cluster
-//! assigns, and that it has had in no earlier era.
+//! assigns, and that it has had in no earlier era. Most transactional producers need neither: their transactional ids tell them apart.
 
 const ISSUED_BITS: u32 = 40;
 const CLIENT_BITS: u32 = 51;

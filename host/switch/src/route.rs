@@ -48,6 +48,12 @@ pub(crate) struct Attempt {
     pub(crate) hold_ms: u64,
     /// True if the promotion must remove ACLs.
     pub(crate) is_protected: bool,
+    /// The offset from which on the uses of transactional ids show all that have changed.
+    #[serde(default)]
+    pub(crate) since: i64,
+    /// The transactional ids with long transactions, whose successors are delayed in `Preparing`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) awaited: BTreeSet<String>,
     /// From `Promoting` on: the sealed copies, and what the target's route gets if they are promoted.
     pub(crate) topics: BTreeSet<String>,
     pub(crate) era: u16,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::site::Site;
-use crate::store::{Entry, PREFIX};
+use crate::store::Entry;
 
 #[derive(Debug, Default)]
 pub struct Settings {
@@ -27,11 +27,10 @@ impl Site {
     /// Returns the settings as they were read last, unless they have this number of changes.
     pub fn settings(&self, known: u64) -> Option<Settings> {
         let content = self.store.content();
-        let own = content.records.iter().filter(|(key, _)| !key.starts_with(PREFIX));
         (content.changes != known).then(|| Settings {
             changes: content.changes,
             revision: content.revision,
-            records: own.map(|(key, record)| (key.clone(), record.value.clone())).collect(),
+            records: content.settings().map(|(key, record)| (key.clone(), record.value.clone())).collect(),
         })
     }
 

@@ -7,7 +7,7 @@ use verbatim_client::cluster::Topics;
 use verbatim_mirror::direct::{Role, STATE_TOPIC};
 
 use crate::mutant::Mutant;
-use crate::route::{Route, Stage};
+use crate::route::{Attempt, Route, Stage};
 use crate::site::Site;
 
 /// Leads from this route of the source to `Serving` or `Left`. It changes no later route.
@@ -47,6 +47,13 @@ async fn follow_promotion(source: &Site, target: &Site, route: &Route) -> anyhow
             "another process has changed the copies"
         );
     }
+    arrive(target, attempt).await.map(|()| Stage::Left)
+}
+
+/// Lets clients write to the promoted copies, and begins the next era at the target.
+pub(crate) async fn arrive(target: &Site, attempt: &Attempt) -> anyhow::Result<()> {
+    let (promoter, topics) =
+        (target.copies.promoter(), Vec::from_iter(attempt.topics.iter().map(String::as_str)));
     let completed = target
         .with_address(promoter.complete(&topics).await)?
         .into_values()
@@ -58,7 +65,7 @@ async fn follow_promotion(source: &Site, target: &Site, route: &Route) -> anyhow
     loop {
         let last = target.route()?;
         if last.era >= attempt.era {
-            return Ok(Stage::Left);
+            return Ok(());
         }
         target
             .propose(&Route {

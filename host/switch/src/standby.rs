@@ -54,7 +54,9 @@ impl Site {
 
     /// Returns the records of the rules in force.
     pub(crate) fn rules(&self) -> Records {
-        self.store.under("").into_iter().filter(|(key, _)| is_rule(key)).collect()
+        let content = self.store.content();
+        let rules = content.settings().filter(|(key, _)| is_rule(key));
+        rules.map(|(key, record)| (key.clone(), record.value.clone())).collect()
     }
 
     /// Returns the clusters of whose rules this one has a copy, unless a switch has brought it rules since.

@@ -9,6 +9,7 @@
 //! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
+//! | `era/ERA/idle/ROUND/TRANSACTIONAL-ID` | a [`Transactor`](crate::Transactor) from before the hold |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
 //! | `era/ERA/group/GROUP/present/MEMBER`, `../committed/MEMBER`, `../revoked/MEMBER` | the progress of its members |
 //! | `era/ERA/group/GROUP/reset/TOPIC/PARTITION` | the client that is about to reset its position there |
@@ -35,7 +36,7 @@ use verbatim_client::table::{self, Position};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-pub(crate) use self::content::{ACCEPTED, Content, PREFIX, REGISTRATIONS, STANDBY, is_rule};
+pub(crate) use self::content::{ACCEPTED, Content, REGISTRATIONS, STANDBY, is_rule};
 use self::content::{Changes, Record};
 use crate::lock;
 

@@ -17,6 +17,7 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::shape::transactions::{DESCRIBE_TRANSACTIONS, DESCRIBED};
 
 pub(crate) use self::members::{FoundGroup, read as groups};
+use crate::coordinators::KEYS_MAX;
 use crate::era::Era;
 use crate::handover::Identity;
 use crate::site::Site;
@@ -61,7 +62,10 @@ pub(crate) struct Survey {
 pub(crate) struct Transaction {
     pub(crate) producer: Identity,
     pub(crate) timeout_ms: i32,
+    /// Tells one transaction from the next.
+    pub(crate) start_ms: i64,
     pub(crate) state: String,
+    pub(crate) partitions: Vec<Partition>,
 }
 
 impl Transaction {
@@ -79,16 +83,32 @@ impl Transaction {
 }
 
 impl Survey {
-    pub(crate) async fn read(era: &Era, scope: &Scope) -> anyhow::Result<Self> {
+    /// Returns the first offsets of the open transactions that belong to no client of a gateway, or that their coordinator does not know.
+    pub(crate) fn foreign_transactions(&self) -> BTreeSet<(Partition, i64)> {
+        let known =
+            self.transactions.values().flat_map(|one| one.partitions.iter().map(|of| (of, one.producer.id)));
+        let known = BTreeSet::from_iter(known);
+        let open = self
+            .producers
+            .iter()
+            .filter(|(of, one)| one.transaction_start >= 0 && !known.contains(&(of, one.id)));
+        open.map(|(of, one)| (of.clone(), one.transaction_start)).collect()
+    }
+
+    pub(crate) async fn read(era: &Era, scope: &Scope, transactional_ids: &[String]) -> anyhow::Result<Self> {
         let site = &era.site;
-        let mut topics = site.with_address(site.cluster.topics(Topics::All).await)?;
-        let existing = of_applications(&topics);
-        topics.retain(|topic| scope.topics.contains(&topic.name));
-        let (producers, transactions, (groups, used_groups)) =
-            tokio::try_join!(site.producers(&topics), site.used_transactions(), groups(era, &scope.readers))?;
+        let of_topics = async {
+            let mut topics = site.with_address(site.cluster.topics(Topics::All).await)?;
+            let existing = of_applications(&topics);
+            topics.retain(|topic| scope.topics.contains(&topic.name));
+            Ok((site.producers(&topics).await?, topics, existing))
+        };
+        let ((producers, topics, existing), transactions, (groups, used_groups)) =
+            tokio::try_join!(of_topics, site.transactions(transactional_ids), groups(era, &scope.readers))?;
         let mut used_topics = site.used_topics()?;
         used_topics.retain(|name, _| existing.contains(name));
-        let used_producers = site.used(Resource::Producer).keys().filter_map(|id| id.parse().ok()).collect();
+        let used_producers =
+            site.used_since(Resource::Producer, 0).iter().filter_map(|id| id.parse().ok()).collect();
         Ok(Self {
             era: era.number,
             at_ms: now_ms(),
@@ -115,11 +135,15 @@ impl Site {
         found.is_ok_and(|found| found.values().any(|one| one.state == "Ongoing"))
     }
 
-    pub(crate) async fn used_transactions(&self) -> anyhow::Result<BTreeMap<String, Transaction>> {
-        self.transactions(&Vec::from_iter(self.used(Resource::TransactionalId).into_keys())).await
+    pub(crate) async fn transactions(&self, ids: &[String]) -> anyhow::Result<BTreeMap<String, Transaction>> {
+        let mut all = BTreeMap::new();
+        for ids in ids.chunks(KEYS_MAX) {
+            all.extend(self.some_transactions(ids).await?);
+        }
+        Ok(all)
     }
 
-    pub(crate) async fn transactions(&self, ids: &[String]) -> anyhow::Result<BTreeMap<String, Transaction>> {
+    async fn some_transactions(&self, ids: &[String]) -> anyhow::Result<Vec<(String, Transaction)>> {
         let asked = self.by_coordinator(ids).await?.into_iter().map(|(node, ids)| async move {
             let ids = ids.into_iter().map(|id| TransactionalId(id.into())).collect();
             let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
@@ -135,9 +159,14 @@ impl Site {
         let found = states.filter(|one| one.error_code != TRANSACTIONAL_ID_NOT_FOUND).map(|one| {
             self.accepted(one.error_code, "transactional id", &one.transactional_id)?;
             let producer = Identity { id: one.producer_id.0, epoch: one.producer_epoch };
+            let partitions = one.topics.iter().flat_map(|of| {
+                of.partitions.iter().map(|index| Partition { topic: of.topic.to_string(), index: *index })
+            });
             let found = Transaction {
+                partitions: partitions.collect(),
                 producer,
                 timeout_ms: one.transaction_timeout_ms,
+                start_ms: one.transaction_start_time_ms,
                 state: one.transaction_state.to_string(),
             };
             Ok((one.transactional_id.to_string(), found))
@@ -191,5 +220,36 @@ impl Site {
             self.address()
         );
         Ok(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_healthy_transaction_hides_no_hanging_one_of_its_producer() {
+        let of = |topic: &str| Partition { topic: topic.to_owned(), index: 0 };
+        let writes = [("healthy", 7, 10), ("hanging", 7, 20), ("ended", 7, -1), ("healthy", 8, 30)];
+        let producers = writes.map(|(topic, id, transaction_start)| {
+            let one = Producer {
+                id,
+                epoch: 0,
+                last_sequence: 0,
+                last_timestamp: 0,
+                coordinator_epoch: 0,
+                transaction_start,
+            };
+            (of(topic), one)
+        });
+        let (producer, state) = (Identity { id: 7, epoch: 0 }, "Ongoing".to_owned());
+        let open =
+            Transaction { producer, timeout_ms: 0, start_ms: 0, state, partitions: vec![of("healthy")] };
+        let survey = Survey {
+            producers: producers.into(),
+            transactions: [("busy".to_owned(), open)].into(),
+            ..Survey::default()
+        };
+        assert_eq!(survey.foreign_transactions(), [(of("hanging"), 20), (of("healthy"), 30)].into());
     }
 }

@@ -1,6 +1,8 @@
 //! Remembers what clients have used through the gateways, beyond the restart of one. Only requests that a broker has accepted count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -90,15 +92,33 @@ pub struct Usage {
     pending: Mutex<BTreeMap<String, Use>>,
     /// The end of the topic at the first use. Only another machine's clock could tell the age of earlier records.
     first_end: OnceLock<i64>,
+    renewed_below: AtomicI64,
 }
 
 impl Usage {
     pub(crate) fn new(site: Arc<Site>) -> Self {
-        Self { site, pending: Mutex::default(), first_end: OnceLock::new() }
+        Self { site, pending: Mutex::default(), first_end: OnceLock::new(), renewed_below: AtomicI64::new(0) }
     }
 
     pub fn note(&self, resource: Resource, name: &str) {
-        self.update(resource, name, |_| None);
+        if resource == Resource::Member || !self.is_fresh(resource, &resource.key(name)) {
+            self.update(resource, name, |_| None);
+        }
+    }
+
+    /// Tells a command that a known transactional id is no longer idle. The request may have its effect without a response.
+    pub fn renew(&self, transactional_id: &str) {
+        let below = self.renewed_below.load(SeqCst);
+        if below > 0 {
+            let key = Resource::TransactionalId.key(transactional_id);
+            let is_due =
+                self.site.store.content().records.get(&key).is_some_and(|record| record.offset < below);
+            lock(&self.pending).extend(is_due.then(|| (key, Use { at_ms: now_ms(), classic: None })));
+        }
+    }
+
+    pub(crate) fn renew_below(&self, offset: i64) {
+        self.renewed_below.store(offset, SeqCst);
     }
 
     pub fn note_classic(&self, member: &str, change: impl FnOnce(Membership) -> Membership) {
@@ -149,6 +169,13 @@ impl Site {
             Some((key.strip_prefix(&prefix)?.to_owned(), serde_json::from_slice(&value).ok()?))
         })
         .collect()
+    }
+
+    /// Returns the names whose last use has at least this offset.
+    pub(crate) fn used_since(&self, resource: Resource, offset: i64) -> BTreeSet<String> {
+        let (content, prefix) = (self.store.content(), resource.key(""));
+        let later = content.under(&prefix).filter(|(_, record)| record.offset >= offset);
+        later.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())).collect()
     }
 
     /// Returns the offset after the last use of a topic that this process has known for [`UNUSED`].

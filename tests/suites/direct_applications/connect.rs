@@ -15,7 +15,7 @@ use verbatim_tests::connect::Worker;
 use verbatim_tests::tools::Tool;
 
 const TOPICS: &str = "worker-configs,worker-offsets,worker-status";
-const SETTINGS: &str = "
+pub(crate) const SETTINGS: &str = "
     group.id=workers
     key.converter=org.apache.kafka.connect.storage.StringConverter
     value.converter=org.apache.kafka.connect.storage.StringConverter

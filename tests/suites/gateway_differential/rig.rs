@@ -11,7 +11,7 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::{Migrating, PATIENCE};
-use verbatim_tests::{announce, programs, wait_for, watch_for};
+use verbatim_tests::{programs, wait_for, watch_for};
 
 /// The beginnings of the names on both sides.
 pub(super) const DIRECT: &str = "direct";
@@ -24,7 +24,6 @@ const SETTINGS: [&str; 5] = [
     "transaction.state.log.num.partitions=3",
     "auto.create.topics.enable=false",
 ];
-const ATTEMPTS_MAX: u32 = 3;
 const LOGGED_LINES: usize = 40;
 
 pub(super) struct Rig {
@@ -68,23 +67,13 @@ impl Rig {
     pub(super) fn begin_switch(&self, number: usize) -> anyhow::Result<Migrating> {
         let (source, way) = if number == 1 { (&self.old, "") } else { (&self.new, "--back") };
         let client = &mut Client::new(source.addresses()[0], "");
-        let (mut next, mut attempts) = (client.offset(GATEWAYS_TOPIC, 0, LATEST)?, 1);
-        let start = || self.migrate(&format!("--live --yes --hold-ms 25000 {way}"));
-        let mut command = start()?;
-        watch_for("promotion", 3 * ATTEMPTS_MAX * PATIENCE, || {
+        let mut next = client.offset(GATEWAYS_TOPIC, 0, LATEST)?;
+        let mut command = self.migrate(&format!("--live --yes {way}"))?;
+        watch_for("promotion", 3 * PATIENCE, || {
             let (is_running, records);
             (is_running, (records, next)) = (command.is_running(), client.read(GATEWAYS_TOPIC, 0, next)?);
             let has_begun = records.iter().any(|(_, value)| value.contains(r#""stage":"promoting""#));
-            if !has_begun && !is_running {
-                // Beside other tests, even the longest hold can be too short. No sequence sends a request meanwhile.
-                let output = command.output().to_string();
-                ensure!(
-                    attempts < ATTEMPTS_MAX && output.contains("within the hold"),
-                    "switch {number} has failed: {output}"
-                );
-                announce(&format!("differential: switch {number} has exceeded its hold, and is repeated"));
-                (command, attempts) = (start()?, attempts + 1);
-            }
+            ensure!(has_begun || is_running, "switch {number} has failed: {}", command.output());
             Ok(has_begun.then_some(()))
         })?;
         Ok(command)

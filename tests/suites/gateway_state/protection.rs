@@ -91,7 +91,7 @@ pub(super) fn clients_cannot_change_the_topic(site: &mut Site) -> anyhow::Result
 }
 
 pub(super) fn a_topic_that_has_stayed_is_not_created(site: &mut Site) -> anyhow::Result<()> {
-    site.migrate("--yes --hold-ms 25000")?.end(0)?;
+    site.migrate("--yes")?.end(0)?;
     let wire = &mut Wire::connect(site.gateway.address())?;
     let codes = |wire: &mut Wire, topics: &[&str], creates| {
         let topics = describe(wire, topics, creates)?.topics.into_iter();

@@ -72,15 +72,15 @@ fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
     })
 }
 
-/// Writes to the old cluster, where a fetch from before the switch still waits. The copy will have another record at that offset.
+/// Writes to both clusters while a fetch from before the switch waits. It must get the record of the new one.
 fn a_stranded_record_reaches_no_consumer(site: &Site, mut waiting: Wire, id: i32) -> anyhow::Result<()> {
     site.clusters.old.run("put limited-idle key stranded")?;
+    site.clusters.new.run("put limited-idle key arrived")?;
     let response = waiting.receive::<FetchRequest>(FETCH_VERSION, id)?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    ensure!(
-        partitions.all(|one| one.records.as_ref().is_none_or(|records| records.is_empty())),
-        "{response:?}"
-    );
+    let records =
+        response.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.records.as_ref());
+    let text = String::from_iter(records.map(|records| String::from_utf8_lossy(records)));
+    ensure!(text.contains("arrived") && !text.contains("stranded"), "{response:?}");
     let output =
         run::run(&mut site.clusters.command(Mode::Direct, &format!("{EVERYTHING} --live --yes"))?, b"")?;
     ensure!(output.status.code() == Some(1) && output.to_string().contains("not acknowledged"), "{output}");

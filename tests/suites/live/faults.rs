@@ -12,13 +12,13 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_sim::Random;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::load::setting;
-use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TOO_SLOW};
+use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site};
 use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
 use verbatim_tests::{announce, parts, responses, wait_for};
 
 /// The actions of the command in their order. The last one follows the switch, while the groups arrive.
 const STEPS: [&str; 9] =
-    ["call-roll", "hold", "look", "stop", "seal", "announce", "promote", "switch", "complete"];
+    ["call-roll", "hold", "copy-rest", "stop", "seal", "announce", "promote", "switch", "complete"];
 /// The source and the target stand for one of their brokers.
 const FAULTS: [&str; 8] = [
     "kill-command",
@@ -72,21 +72,12 @@ fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
     })
 }
 
-/// Pauses a gateway that has drained. The command reports it only after a switch, so a fall-back is repeated as in [`Site::switch`].
+/// Pauses a gateway that has drained.
 fn a_missing_gateway_is_named(site: &Site) -> anyhow::Result<()> {
-    let [gateway, _] = &site.gateways;
-    for _ in 0..3 {
-        let (command, _) = stopped_at(site, "look", EVERYTHING)?;
-        gateway.signal(Signal::STOP)?;
-        command.signal(Signal::CONT)?;
-        let ended = command.end(1)?;
-        if ended.never_says(&TOO_SLOW).is_ok() {
-            return ended.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop);
-        }
-        gateway.signal(Signal::CONT)?;
-        announce(&format!("live: repeating a switch after a fall-back: {}", ended.stderr));
-    }
-    bail!("the switch without a gateway has fallen back three times")
+    let ([gateway, _], (command, _)) = (&site.gateways, stopped_at(site, "copy-rest")?);
+    gateway.signal(Signal::STOP)?;
+    command.signal(Signal::CONT)?;
+    command.end(1)?.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop)
 }
 
 /// Makes a switch for each case that `VERBATIM_PARTS` selects, as in `kill-gateway`, `seal` or `kill-gateway@seal`, and judges each by itself.
@@ -126,8 +117,7 @@ fn switch(
     random: &mut Random,
 ) -> anyhow::Result<String> {
     let broker = choose_broker(cluster(site, fault), random)?;
-    // The default hold is the shortest wait for a dead command, but a busy machine may not reach the step within it.
-    let (mut command, reached) = stopped_at(site, step, &EVERYTHING.replace("--hold-ms 25000", ""))?;
+    let (mut command, reached) = stopped_at(site, step)?;
     let kills = fault.starts_with("kill");
     if fault.ends_with("command") {
         command.signal(if kills { Signal::KILL } else { Signal::STOP })?;
@@ -149,6 +139,9 @@ fn switch(
     if ["pause-source", "pause-target"].contains(&fault) {
         // The outage outlasts this hold, so the command can name the broker.
         ended.never_says(&["hold of 8s: the rest was still being copied"])?;
+    }
+    if ended.says(&["within the hold"]).is_ok() {
+        ended.says(&["the steps of the hold took: draining", "or raise --hold-ms"])?;
     }
     let mut failures = Vec::new();
     // A group whose members were cut off has moved all the same.
@@ -175,7 +168,7 @@ fn dissolved_groups(ended: &Ended) -> anyhow::Result<Vec<String>> {
 }
 
 /// Starts a migration, and pauses it once it has begun a step. Returns the step that it has reached by then, which may be a later one.
-fn stopped_at(site: &Site, step: &str, first_options: &str) -> anyhow::Result<(Migrating, String)> {
+fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
     let pattern = regex::Regex::new(r#"a step of the migration begins.*action\W+([a-z-]+)"#)?;
     let steps = |command: &Migrating| {
         Vec::from_iter(
@@ -184,20 +177,17 @@ fn stopped_at(site: &Site, step: &str, first_options: &str) -> anyhow::Result<(M
                 .filter_map(|found| Some(found.get(1)?.as_str().to_owned())),
         )
     };
-    for options in [first_options, EVERYTHING, EVERYTHING] {
-        let (mut command, began) = (site.migrate(&format!("{options} --yes"))?, Instant::now());
-        while command.is_running() {
-            if steps(&command).iter().any(|begun| begun == step) {
-                command.signal(Signal::STOP)?;
-                let reached = steps(&command).pop().unwrap_or_default();
-                return Ok((command, reached));
-            }
-            ensure!(began.elapsed() < PATIENCE, "no step {step} in time: {}", command.output());
-            sleep(Duration::from_millis(2));
+    let (mut command, began) = (site.migrate(&format!("{EVERYTHING} --yes"))?, Instant::now());
+    while command.is_running() {
+        if steps(&command).iter().any(|begun| begun == step) {
+            command.signal(Signal::STOP)?;
+            let reached = steps(&command).pop().unwrap_or_default();
+            return Ok((command, reached));
         }
-        announce(&format!("live: repeating a command that has ended before {step}: {}", command.end(1)?));
+        ensure!(began.elapsed() < PATIENCE, "no step {step} in time: {}", command.output());
+        sleep(Duration::from_millis(2));
     }
-    bail!("no command has reached the step {step}")
+    bail!("the command has ended before the step {step}: {}", command.output())
 }
 
 /// Lets the command run until it ends, for at most this time.

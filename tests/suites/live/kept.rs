@@ -13,15 +13,23 @@ use verbatim_tests::kafka::Kafka;
 use verbatim_tests::migration::live::{Family, Fleet, Pace, Site};
 use verbatim_tests::{bench, tools, workspace};
 
-/// The id of a copy in the files. With another one, the topic would count as created after the switch.
-const COPY_ID: &str = "2588020221609136898574295633424028240";
+/// The id of a copy in the files of each format. With another one, the topic would count as created after the switch.
+const COPY_IDS: [(u8, &str); 2] =
+    [(1, "2588020221609136898574295633424028240"), (2, "120623131201674426189678275184421370797")];
 /// The producers in the files, each of which has stored the sequence 0.
-const IDEMPOTENT: Producer = Producer { transactional_id: None, id: 500, epoch: 0, raises_epoch: false };
+const IDEMPOTENT: Producer =
+    Producer { transactional_id: None, id: 500, epoch: 0, raises_epoch: false, age_ms: 0 };
 const LATEST: Producer =
     Producer { transactional_id: Some(TRANSACTIONAL_ID), id: 501, epoch: 2, ..IDEMPOTENT };
 
 #[test]
 fn the_records_of_an_earlier_switch_are_understood() -> anyhow::Result<()> {
+    COPY_IDS
+        .into_iter()
+        .try_for_each(|(format, id)| understand(format, id).with_context(|| format!("format {format}")))
+}
+
+fn understand(format: u8, copy_id: &str) -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
     let Some(kafka) = Kafka::start()? else { return Ok(()) };
     let (bootstrap, client) = (kafka.bootstrap(), bench::client(&kafka)?);
@@ -31,7 +39,7 @@ fn the_records_of_an_earlier_switch_are_understood() -> anyhow::Result<()> {
     let restore = |side| {
         kcat.succeed_with(
             &["-P", "-b", &bootstrap, "-t", GATEWAYS_TOPIC, "-Z", "-K", " "],
-            fs::read_to_string(file(side))?.replace(COPY_ID, &id).as_bytes(),
+            fs::read_to_string(file(format, side))?.replace(copy_id, &id).as_bytes(),
         )
     };
     Gateway::start(&bootstrap, &[])?.stop()?;
@@ -86,12 +94,12 @@ fn manual_keep_a_switch() -> anyhow::Result<()> {
             ])?;
             let kept =
                 String::from_iter(all.split_inclusive('\n').filter(|line| line.starts_with("switch/")));
-            fs::write(file(side), kept.replace(&format!("\"{}:", machine.trim()), "\"gateway:"))?;
+            fs::write(file(2, side), kept.replace(&format!("\"{}:", machine.trim()), "\"gateway:"))?;
         }
         Ok(())
     })
 }
 
-fn file(side: &str) -> PathBuf {
-    workspace().join(format!("tests/kept/switch-1-{side}.txt"))
+fn file(format: u8, side: &str) -> PathBuf {
+    workspace().join(format!("tests/kept/switch-{format}-{side}.txt"))
 }

@@ -19,6 +19,8 @@ use verbatim_tests::wait_for;
 pub(super) const TOPIC: &str = "limited-raw";
 /// The longest sessions and transactions that the new cluster allows.
 pub(super) const TIMEOUT_MS: i32 = 900_000;
+/// The age of timestamps at which an open transaction seems abandoned.
+pub(super) const OLD_MS: i64 = 3_600_000;
 pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 pub(super) const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 pub(super) const INVALID_PRODUCER_EPOCH: i16 = 47;
@@ -33,6 +35,8 @@ pub(super) struct Producer {
     pub(super) epoch: i16,
     /// True for version 2 of transactions, in which each has its own epoch (KIP-890).
     pub(super) raises_epoch: bool,
+    /// The age of its records' timestamps.
+    pub(super) age_ms: i64,
 }
 
 pub(super) fn connect(gateway: &Gateway) -> anyhow::Result<Wire> {
@@ -90,7 +94,7 @@ impl Producer {
 
     /// Writes a batch with one record. Like all further requests, it returns the error code.
     pub(super) fn write(&self, wire: &mut Wire, sequence: i32, value: &str) -> anyhow::Result<i16> {
-        let record = NewRecord::new(0, now_ms()).key(b"0").value(value.as_bytes());
+        let record = NewRecord::new(0, now_ms() - self.age_ms).key(b"0").value(value.as_bytes());
         let batch = BatchBuilder::new(0).producer(self.id, self.epoch, sequence).record(record);
         let batch = if self.transactional_id.is_some() { batch.transactional() } else { batch }.build()?;
         let data = vec![PartitionProduceData::default().with_records(Some(batch.into()))];

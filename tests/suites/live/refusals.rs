@@ -1,16 +1,17 @@
 //! Plans and cut-overs that leave the clients where they are, and name the cause.
 
 use super::raw::{self, Producer, TIMEOUT_MS};
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
 use std::fs;
 use std::time::Instant;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_tests::bench;
 use verbatim_tests::kafka::target::User;
-use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Site, TOO_SLOW};
+use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Site};
 use verbatim_tests::migration::{Ended, Migrating, Mode, PATIENCE};
-use verbatim_tests::{announce, bench};
 
 pub(super) fn the_plan_lists_the_clients(site: &Site, fleet: &Fleet) -> anyhow::Result<()> {
     let ports = site.gateways.iter().map(|gateway| format!(":{}\"", gateway.address().port()));
@@ -30,10 +31,7 @@ pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> an
     fs::write(&logins[1], fs::read_to_string(site.new_login())?.replace("\"limited\"", "\"fixed\""))?;
     fs::copy(site.active().properties(User::Fixed), &logins[0])?;
     let (mut unprepared, wire) = (site.gateway_without_target()?, &mut raw::connect(&site.gateways[0])?);
-    let leaves = [
-        raw::join(wire, "limited-workers", "connect", TIMEOUT_MS)?,
-        raw::join(wire, "limited-long-session", "consumer", TIMEOUT_MS + 1)?,
-    ];
+    let leave = raw::join(wire, "limited-long-session", "consumer", TIMEOUT_MS + 1)?;
     Producer::start(wire, Some("limited-long-transaction"), TIMEOUT_MS + 1)?;
     fleet.wait_for_instances()?;
     let expected = [
@@ -43,7 +41,6 @@ pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> an
         &format!("they also use the group {left_out}"),
         &format!("{}: it has no --target", unprepared.address().port()),
         "fixed cannot log in at",
-        "the connect group limited-workers cannot move",
         "group.max.session.timeout.ms",
         "transaction.max.timeout.ms",
     ];
@@ -53,9 +50,7 @@ pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> an
     fleet.stop(&[member, producer])?;
     logins.iter().try_for_each(fs::remove_file)?;
     unprepared.stop()?;
-    for leave in leaves {
-        ensure!(wire.call(1, &leave)?.error_code == 0);
-    }
+    ensure!(wire.call(1, &leave)?.error_code == 0);
     Producer::start(wire, Some("limited-long-transaction"), TIMEOUT_MS)?;
     plan(site, EVERYTHING, 0, &[]).map(drop)
 }
@@ -90,17 +85,18 @@ pub(super) fn a_hanging_transaction_is_named(site: &Site, fleet: &mut Fleet) -> 
     let (wire, name) = (&mut raw::connect(&site.gateways[1])?, "limited-0-hanging");
     let mut producer = Producer::start(wire, Some(name), TIMEOUT_MS)?;
     ensure!(producer.begin(wire, 0, "hanging")? == 0);
-    for hold_ms in ["3000", "10000", "25000"] {
-        let ended = site.migrate(&format!("{} --yes", EVERYTHING.replace("25000", hold_ms)))?.end(1)?;
-        ensure!(ended.says(&["the clients continue at"])?.never_says(&TOO_SLOW).is_err(), "{ended}");
-        if ended.stderr.lines().any(|line| line.contains("the clients continue at") && line.contains(name)) {
-            ensure!(producer.end(wire, false)? == 0);
-            ensure!(site.status("switches")? == [0, 0]);
-            return fleet.wait_for_progress();
-        }
-        announce(&format!("live: a hold of {hold_ms} ms has not found the transaction: {}", ended.stderr));
-    }
-    bail!("the transaction is never named")
+    let mut command = site.migrate(&format!("{EVERYTHING} --yes"))?;
+    command.until("wait", |status| status.to_string().contains(&format!("the transactions of {name}")))?;
+    fleet.wait_for_progress().context("while the command waits")?;
+    command.signal(Signal::TERM)?;
+    command
+        .end_with_any(&[1, 143])?
+        .says(&["the clients continue at"])?
+        .never_says(&["action=\"hold\""])?
+        .says(&["action=\"await-gap\""])?;
+    ensure!(producer.end(wire, false)? == 0);
+    ensure!(site.status("switches")? == [0, 0]);
+    fleet.wait_for_progress()
 }
 
 /// Repeats a dry run until it has this exit code and these texts, because gateways take some seconds to report a change.

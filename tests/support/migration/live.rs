@@ -2,10 +2,14 @@
 //!
 //! The new cluster has other passwords, and its third broker has another id.
 
+mod crowd;
 mod fleet;
+mod plain;
 mod programs;
 
+pub use crowd::{Crowd, Size};
 pub use fleet::{Application, Fleet, Pace, Seen};
+pub use plain::Plain;
 pub use programs::Family;
 
 use super::{Clusters, Ended, Migrating, Mode, PATIENCE, REPLICATED};
@@ -14,8 +18,8 @@ use crate::kafka::STEADY;
 use crate::kafka::secured::make_authority;
 use crate::kafka::target::{Target, User};
 use crate::proxy::balancer::Balancer;
-use crate::{BesideLog as _, announce, wait_for};
-use anyhow::{Context as _, anyhow, bail};
+use crate::{BesideLog as _, wait_for};
+use anyhow::{Context as _, anyhow};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,14 +28,13 @@ use tempfile::TempDir;
 
 /// The topic that all applications write or read.
 pub const INPUT: &str = "limited-input";
-/// The options that move all applications, with the longest hold.
-pub const EVERYTHING: &str = "--topics limited.* --groups limited.* --acls --hold-ms 25000";
-/// The message about a hold that has reached its limit, from the command's clock or that of a gateway.
-pub const TOO_SLOW: [&str; 3] = ["within the hold", "have ended this attempt", "the hold has ended"];
+/// The options that move all applications.
+pub const EVERYTHING: &str = "--topics limited.* --groups limited.* --acls";
 /// The setting that gives the new cluster TLS, whose handshakes cost a new broker much time.
 pub const TLS: &str =
     "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,USERS:SASL_SSL";
 
+const STEPS_LOGGED: &str = "warn,verbatim_admin::migration=debug,verbatim_switch=debug";
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const NEW_PASSWORD: &str = "another-secret";
 /// Spreads the coordinators over the brokers, and restores Kafka's delay of a group's first rebalance.
@@ -113,26 +116,18 @@ impl Site {
     pub fn migrate(&self, options: &str) -> anyhow::Result<Migrating> {
         let mut command = self.clusters.command(Mode::Direct, options)?;
         command.arg("--live").args(self.has_moved().then_some("--back"));
-        command.env("VERBATIM_LOG", "warn,verbatim_admin::migration=debug,verbatim_switch=debug");
+        command.env("VERBATIM_LOG", STEPS_LOGGED);
         Migrating::start(command)
     }
 
-    /// Moves all applications. A busy machine can exceed any hold, so such a fall-back is announced and repeated twice.
+    /// Moves all applications.
     pub fn switch(&mut self, options: &str) -> anyhow::Result<Ended> {
-        for _ in 0..3 {
-            let mut command = self.migrate(&format!("{EVERYTHING} --yes {options}"))?;
-            // On a busy machine, the copy gains only slowly on the producers.
-            wait_for("end of the command", 3 * PATIENCE, || Ok((!command.is_running()).then_some(())))
-                .with_context(|| command.output())?;
-            let ended = command.end_with_any(&[0, 1])?;
-            if ended.code == Some(0) {
-                return self.count_switch(&ended).map(|()| ended);
-            } else if ended.never_says(&TOO_SLOW).is_ok() {
-                bail!("switch {} has failed: {ended}", self.switches + 1);
-            }
-            announce(&format!("live: repeating a switch after a fall-back: {}", ended.stderr));
-        }
-        bail!("switch {} has fallen back three times", self.switches + 1)
+        let mut command = self.migrate(&format!("{EVERYTHING} --yes {options}"))?;
+        // On a busy machine, the copy gains only slowly on the producers.
+        wait_for("end of the command", 3 * PATIENCE, || Ok((!command.is_running()).then_some(())))
+            .with_context(|| command.output())?;
+        let ended = command.end(0).with_context(|| format!("switch {}", self.switches + 1))?;
+        self.count_switch(&ended).map(|()| ended)
     }
 
     /// Waits until both gateways have followed the switch of this command.

@@ -49,6 +49,8 @@ pub(super) struct Undo {
     pub(super) topics: BTreeSet<String>,
     pub(super) mirror: Option<Mirror>,
     pub(super) host: Option<Host>,
+    /// Describes the steps of a hold.
+    pub(super) hold: Option<String>,
 }
 
 impl Actions<'_> {
@@ -124,14 +126,22 @@ impl Actions<'_> {
     }
 
     /// Exact copies need no seal, because their host stops all mirrors itself.
-    async fn seal(self, source: Arc<LastLook>) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
+    pub(super) async fn seal(
+        self,
+        source: Arc<LastLook>,
+        have_passed: bool,
+    ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
         let target = &self.target.client;
         if !self.plan.is_direct {
             return Ok(Ok(None));
         }
-        let sealed = match target
-            .with_address(target.copies.promoter().seal(&source.topics(), &self.plan.mandate).await)?
-        {
+        let (promoter, topics) = (target.copies.promoter(), source.topics());
+        let (sealed, recorded) = tokio::join!(
+            biased;
+            promoter.seal_copies(&topics, &self.plan.mandate, have_passed),
+            self.record_source(&source)
+        );
+        let sealed = match target.with_address(sealed)? {
             Ok(sealed) => sealed,
             Err(refusal) if refusal.may_pass => {
                 return Ok(Err(lasting(
@@ -143,6 +153,12 @@ impl Actions<'_> {
         if sealed.ends() != by_topic(&source.ends) {
             return Ok(Err(lasting("the copies have other partitions or ends than their source".to_owned())));
         }
+        recorded.map(|()| Ok(Some(sealed)))
+    }
+
+    /// Stores what a repetition of the command must know about the cut-over.
+    async fn record_source(&self, source: &LastLook) -> anyhow::Result<()> {
+        let target = &self.target.client;
         target.with_address(self.plan.mandate.check().await)?;
         let configs =
             source.configs.iter().map(|(topic, configs)| (topic.clone(), Some(configs.clone()))).collect();
@@ -152,8 +168,7 @@ impl Actions<'_> {
         let choices = source.topics().into_iter().map(|topic| (topic, choices)).collect();
         let (configs, choices) =
             tokio::join!(target.copies.record_source_configs(configs), target.copies.record_choices(choices));
-        target.with_address(configs.and(choices))?;
-        Ok(Ok(Some(sealed)))
+        target.with_address(configs.and(choices))
     }
 
     pub(super) async fn promote(
@@ -202,7 +217,7 @@ impl Actions<'_> {
             .map(|(overtaken, copies)| (overtaken.ok().flatten(), copies.unwrap_or_default()))
             .unwrap_or_default();
         let rest = copies.iter().filter(|(_, copy)| copy.promoted_at.is_none() && !copy.is_aborted);
-        let mut error = explain(cause, overtaken, &names(rest.map(|(topic, _)| topic)));
+        let mut error = explain(cause, overtaken, &names(rest.map(|(topic, _)| topic)), undo.hold);
         if let Some(repeated) = finish::repeated(&copies, target) {
             error = error.context(repeated);
         }
@@ -218,7 +233,8 @@ impl Actions<'_> {
 
 /// Describes the end of a migration. Once another command has decided, what this one knew is outdated. `rest` contains the
 /// topics that are still copies.
-fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str]) -> anyhow::Error {
+fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str], hold: Option<String>) -> anyhow::Error {
+    let steps = hold.map(|steps| format!("; {steps}")).unwrap_or_default();
     match (cause, overtaken) {
         (Cause::Incomplete(error), None | Some(Overtaken::Promoted)) => error.context(INCOMPLETE),
         (_, Some(overtaken)) if !rest.is_empty() => {
@@ -229,11 +245,12 @@ fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str]) -> anyhow:
             anyhow::Error::new(Stopped).context(overtaken)
         }
         (Cause::Stopped, _) => Stopped.into(),
-        (Cause::Failed(error), _) => error,
-        (Cause::Blocked(obstacle), _) => anyhow!("nothing was promoted: {}", obstacle.text),
+        (Cause::Failed(error), _) if steps.is_empty() => error,
+        (Cause::Failed(error), _) => anyhow!("{error:#}{steps}"),
+        (Cause::Blocked(obstacle), _) => anyhow!("nothing was promoted: {}{steps}", obstacle.text),
         (Cause::Late(obstacle), _) => anyhow!("nothing was promoted within --timeout-ms: {}", why(obstacle)),
         (Cause::HeldTooLong(limit, obstacle), _) => anyhow!(
-            "nothing was promoted within the hold of {limit:?}: {}; remove the cause, or raise --hold-ms",
+            "nothing was promoted within the hold of {limit:?}: {}{steps}",
             why(obstacle).trim_end_matches('.')
         ),
     }

@@ -88,6 +88,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     security::check(config, clusters, roles, plan).await;
     or_problem(applications::check(config, clusters, roles, plan).await, plan);
     or_problem(live::check(config, roles, plan).await, plan);
+    or_problem(applications::check_positions(config, clusters, roles, plan).await, plan);
     or_problem(check_fence(config, clusters, plan).await, plan);
     or_problem(way_back::check(config, clusters, plan).await, plan);
     or_problem(estimate::estimate(config, clusters, roles, &baseline, plan).await, plan);
@@ -214,8 +215,8 @@ fn note_partitions(topics: &[verbatim_mirror::mirror::PlannedTopic], plan: &mut 
         for one in &topic.partitions {
             let partition = Partition { topic: topic.topic.clone(), index: one.partition };
             lost.extend((1..one.source_start).contains(&one.end).then(|| partition.to_string()));
-            let open = one.open_transactions.iter().find(|open| old.contains(&open.last_timestamp));
-            plan.positions.hanging.extend(open.map(|open| (partition, open.first_offset)));
+            let open = one.open_transactions.iter().filter(|open| old.contains(&open.last_timestamp));
+            plan.positions.hanging.extend(open.map(|open| (partition.clone(), *open)));
         }
     }
     lost

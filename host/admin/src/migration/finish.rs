@@ -4,12 +4,13 @@ mod configs;
 mod late_commits;
 mod records;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until};
-use verbatim_client::cluster::Acl;
+use verbatim_client::cluster::{Acl, Partition};
 use verbatim_mirror::direct::STATE_TOPIC;
 use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Inventory, Kind, Note, State};
@@ -23,7 +24,7 @@ use super::readiness::LastLook;
 use super::report::Report;
 use super::roles::{self, Role, Topic};
 use super::write_intervals::{QUIET_UNKNOWN, later};
-use super::{Migration, deletion, fencing, live, security};
+use super::{Migration, deletion, fencing, live, security, verification};
 pub(super) use records::repeated;
 
 /// A promotion by this run.
@@ -33,6 +34,8 @@ pub(super) struct Promoted {
     pub(super) permissions: Arc<BTreeSet<Acl>>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) inventory: Arc<Inventory>,
+    /// The offsets below which the copies were compared.
+    pub(super) verified: BTreeMap<Partition, i64>,
     /// The time at which the last write was seen.
     pub(super) last_write: Option<Instant>,
 }
@@ -70,10 +73,22 @@ pub(super) async fn finish(
         report.notes.push(format!("{error:#}"));
     }
 
-    if let Some(cut_over) = &plan.cut_over
-        && stop.run_until_cancelled(live::finish(cut_over, &mut report)).await.is_none()
-    {
-        report.problems.push("the groups were still moving; repeat the command".to_owned());
+    if let Some(cut_over) = &plan.cut_over {
+        let rest = promoted
+            .as_ref()
+            .map(|promoted| verification::rest(&config.mirror, &promoted.verified, &promoted.source.ends));
+        let (arrived, compared) = tokio::join!(
+            stop.run_until_cancelled(live::finish(cut_over, &mut report)),
+            stop.run_until_cancelled(OptionFuture::from(rest))
+        );
+        report
+            .problems
+            .extend(arrived.is_none().then(|| "the groups were still moving; repeat the command".to_owned()));
+        let stopped =
+            || Some(Err(anyhow::anyhow!("the last records were copied, but not compared with their source")));
+        report
+            .problems
+            .extend(compared.unwrap_or_else(stopped).and_then(Result::err).map(|error| format!("{error:#}")));
     }
     if let Some(promoted) = &promoted {
         report.pause_ms = plan

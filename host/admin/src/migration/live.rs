@@ -61,8 +61,13 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
         client_id,
         host,
     });
-    plan.live =
-        Some(LivePlan { gateways: found.gateways, clients: clients.collect(), bypassing: found.bypassing });
+    let (clients, pause_ms) =
+        (clients.collect(), found.pause.and_then(|pause| pause.as_millis().try_into().ok()));
+    plan.live = Some(LivePlan { gateways: found.gateways, clients, bypassing: found.bypassing, pause_ms });
+    // A job that uses the times of its events writes old timestamps in a healthy transaction.
+    plan.positions
+        .hanging
+        .retain(|(of, open)| found.foreign_transactions.contains(&(of.clone(), open.first_offset)));
     plan.problems.extend(found.problems);
     plan.waits_for.extend(found.waits);
     plan.notes.extend(found.notes);

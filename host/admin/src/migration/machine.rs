@@ -3,11 +3,13 @@
 //! At most one action runs at a time. All before [`State::Promoting`] can be taken back. Every run begins at the start,
 //! because its [`Route`] tells how far the clusters have come.
 
+mod live;
 #[cfg(test)]
 mod tests;
 mod types;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,6 +19,7 @@ use super::readiness::{Facts, LastLook};
 use super::status::Phase;
 use super::write_intervals::later;
 use crate::offsets::Ends;
+use live::CatchUps;
 use types::State;
 pub(super) use types::{Action, Cause, Outcome, Route};
 
@@ -52,8 +55,7 @@ pub(super) struct Machine {
     /// The earliest time of the next attempt, once one has failed.
     retry: Option<Instant>,
     refusals: u32,
-    /// The ends of the source when the gateways stopped.
-    held: Option<Ends>,
+    catch_ups: CatchUps,
     /// The reason why the last attempt has failed.
     failed: Option<Obstacle>,
 }
@@ -81,7 +83,7 @@ impl Machine {
                 fenced,
                 retry,
                 refusals,
-                held: None,
+                catch_ups: CatchUps::default(),
                 failed: None,
             },
             action,
@@ -130,6 +132,11 @@ impl Machine {
         matches!(self.state, State::Refreshing(_) | State::Verifying(_))
     }
 
+    /// Returns true if the clients of gateways wait for their copy.
+    pub(super) const fn awaits_last_records(&self) -> bool {
+        matches!(self.state, State::Closing(_))
+    }
+
     /// Returns a reason to end without a promotion.
     fn interruption(&self, facts: &Facts<'_>) -> Option<Cause> {
         let deadline = self.begun.zip(self.route.timeout).map(|(begun, time)| later(begun, time));
@@ -172,10 +179,10 @@ impl Machine {
             (State::Opening, _) if self.begun.is_none() => (State::Copying, None),
             (State::Opening, _) => (State::Draining, None),
             (State::CallingRoll, _) => self.drain(facts),
-            (State::Holding, Outcome::Held(ends)) => {
-                self.held = Some(ends);
-                self.drain(facts)
-            }
+            (State::Updating, _) if facts.hold.time.is_none() => (State::AwaitingGap, Some(Action::AwaitGap)),
+            (State::AwaitingGap, Outcome::Gap(ends)) => self.catch_up(ends, facts.now, facts),
+            (State::Updating | State::Holding, _) => (State::CopyingRest, Some(Action::CopyRest)),
+            (State::CopyingRest, Outcome::Looked(look)) => self.close(look, facts),
             (State::Fencing(topics), _) => {
                 self.fenced = Some((topics, facts.now));
                 self.drain(facts)
@@ -186,13 +193,15 @@ impl Machine {
                 Err(obstacle) => self.again(obstacle, facts),
             },
             (State::Stopping(look), _) => (State::Sealing(look.clone()), Some(Action::Seal(look))),
+            (State::Sealing(look), _) if self.route.is_live => {
+                (State::Announcing(look), Some(Action::Announce))
+            }
             (State::Sealing(look), _) => (State::Rechecking(look), Some(Action::Look)),
             (State::Rechecking(first), Outcome::Looked(look)) => {
                 match self.judge(&first.ends, &look, facts) {
                     Ok(()) if first.configs != look.configs => {
                         self.again("configs have changed at the source".into(), facts)
                     }
-                    Ok(()) if self.route.is_live => (State::Announcing(look), Some(Action::Announce)),
                     Ok(()) => (State::Promoting, Some(Action::Promote(look))),
                     Err(obstacle) => self.again(obstacle, facts),
                 }
@@ -212,7 +221,9 @@ impl Machine {
             }
             State::Copying | State::Ready { .. } => self.offer(&state, facts),
             State::Draining => self.drain(facts),
-            State::CallingRoll | State::Holding => {
+            State::CatchingUp(ends, since) => self.catch_up(Arc::clone(ends), *since, facts),
+            State::Closing(look) => self.close(Arc::clone(look), facts),
+            State::CallingRoll | State::AwaitingGap | State::Holding => {
                 self.obstacle = facts.hold.waits_for.clone().map(Into::into);
                 (state, None)
             }
@@ -265,8 +276,8 @@ impl Machine {
 
     /// Fences the source unless an obstacle is known, and begins an attempt when it is about to be quiet.
     fn drain(&mut self, facts: &Facts<'_>) -> Transition {
-        if let Some(transition) = self.route.is_live.then(|| self.hold(facts)).flatten() {
-            return transition;
+        if self.route.is_live {
+            return self.update(facts);
         }
         let topics = || facts.topics.intervals.keys();
         let is_fenced = self.fenced.as_ref().is_some_and(|(fenced, at)| {
@@ -293,21 +304,6 @@ impl Machine {
             Some(_) => (State::Draining, None),
             None => (State::Refreshing(facts.topics.last.clone()), Some(Action::Refresh)),
         }
-    }
-
-    /// Stops the clients of the gateways unless an obstacle is known. Returns `None` once the source is seen to have stopped with them.
-    fn hold(&mut self, facts: &Facts<'_>) -> Option<Transition> {
-        let Some(held) = &self.held else {
-            self.obstacle = facts.are_ready().and_then(|()| facts.are_unhindered()).err();
-            return Some(if self.obstacle.is_some() {
-                (State::Draining, None)
-            } else {
-                (State::Holding, Some(Action::Hold))
-            });
-        };
-        let obstacle = facts.have_held_ends(held).err()?;
-        self.obstacle = Some(obstacle.clone());
-        Some(if obstacle.is_lasting { self.undo(Cause::Blocked(obstacle)) } else { (State::Draining, None) })
     }
 
     /// Checks that a source with these ends can be left now.

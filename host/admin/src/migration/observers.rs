@@ -1,12 +1,13 @@
 //! Watches both clusters while the topics are copied, and turns the last observations into facts and a status.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::Partition;
 use verbatim_mirror::direct::Mandate;
 use verbatim_mirror::inventory::Inventory;
 use verbatim_mirror::mirror::state::Snapshot;
@@ -70,7 +71,8 @@ impl Observers {
             Target::new(&migration.clusters.target, config),
         );
         let copies = plan.is_direct.then(|| target.client.copies.clone());
-        let verification = Verification::new(config, copies, plan.mandate.clone(), plan.clusters)?;
+        let verification =
+            Verification::new(config, plan.cut_over.is_some(), copies, plan.mandate.clone(), plan.clusters)?;
         self.verifier = Some(verification.verifier());
         let published = Arc::clone(&self.published);
         Ok(Box::pin(async move {
@@ -96,6 +98,16 @@ impl Observers {
     /// Ends the pause of the verification.
     pub(super) fn hurry(&self) {
         self.published.hurry.notify_one();
+    }
+
+    /// Returns true if the promotion of these topics was found to be possible.
+    pub(super) fn have_passed(&self, topics: &[&str]) -> bool {
+        let target = self.published.target.borrow();
+        topics.iter().all(|topic| target.topics.contains(*topic))
+    }
+
+    pub(super) fn verified_ends(&self) -> BTreeMap<Partition, i64> {
+        self.published.verified.borrow().ends.clone()
     }
 
     /// Returns the time at which the last write was seen.

@@ -241,7 +241,7 @@ impl Positions {
         let open = Vec::from_iter(open.map(|(partition, first)| format!("{partition} at offset {first}")));
         let remedy = "if its producer is gone, end it with kafka-transactions.sh abort";
         (!open.is_empty()).then(|| {
-            format!("a transaction has been open for more than 15 minutes in {}; {remedy}", named(&open))
+            format!("a transaction has been open for more than 15 minutes in {}, judging by its timestamps; {remedy}", named(&open))
                 .into()
         })
     }

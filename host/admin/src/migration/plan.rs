@@ -107,6 +107,8 @@ pub struct LivePlan {
     pub clients: Vec<GatewayClient>,
     /// Descriptions of the consumers and idempotent producers without a gateway.
     pub bypassing: Vec<String>,
+    /// The predicted pause of writes, unless the clients cannot move.
+    pub pause_ms: Option<u64>,
 }
 
 /// A client of a gateway.

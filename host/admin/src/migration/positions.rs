@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use regex::Regex;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, Topics};
+use verbatim_mirror::mirror::OpenTransaction;
 use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::clusters::Clusters;
@@ -15,8 +16,8 @@ use crate::offsets::{by_topic, ends, starts};
 /// What a migration knows in addition to the clusters.
 #[derive(Debug, Default)]
 pub(super) struct PositionReader {
-    /// The first offsets of transactions that seem abandoned.
-    pub(super) hanging: BTreeMap<Partition, i64>,
+    /// The transactions that seem abandoned, by the timestamps of their records.
+    pub(super) hanging: Vec<(Partition, OpenTransaction)>,
     /// The topics of the target that are going to be continued.
     pub(super) continued: BTreeSet<String>,
     memory: Mutex<GroupHistory>,
@@ -36,7 +37,9 @@ impl PositionReader {
     ) -> anyhow::Result<Positions> {
         let Clusters { source, target } = clusters;
         let (from, to) = (source.address().to_owned(), target.address().to_owned());
-        let mut positions = Positions { from, to, hanging: self.hanging.clone(), ..Positions::default() };
+        // The first one of a partition remains.
+        let hanging = self.hanging.iter().rev().map(|(of, open)| (of.clone(), open.first_offset)).collect();
+        let mut positions = Positions { from, to, hanging, ..Positions::default() };
         if topics.is_empty() || groups.is_empty() && self.hanging.is_empty() {
             return Ok(positions);
         }

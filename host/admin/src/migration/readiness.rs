@@ -17,7 +17,7 @@ use super::seen::Observations;
 use super::target::TargetStatus;
 use super::verification::{Verified, place};
 use super::write_intervals::QuietPolicy;
-use crate::offsets::Ends;
+use crate::offsets::{End, Ends, by_topic};
 
 const CHANGED: &str = "the source has changed";
 /// The time after its last write for which a producer is named as the reason of a wait.
@@ -47,6 +47,7 @@ pub(super) struct Facts<'a> {
 pub(super) struct Hold {
     /// The time from the first delayed request to the limit.
     pub(super) time: Option<std::ops::Range<Instant>>,
+    pub(super) limit: Duration,
     pub(super) waits_for: Option<String>,
 }
 
@@ -84,6 +85,28 @@ fn unless<T: Into<Obstacle>>(obstacle: Option<T>) -> Result<(), Obstacle> {
     obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
 }
 
+fn unstable(ends: &Ends) -> Option<String> {
+    let (partition, end) = ends.iter().find(|(_, end)| end.stable < end.written)?;
+    Some(format!(
+        "{partition} has an open transaction or records that are not replicated, from offset {} on",
+        end.stable
+    ))
+}
+
+fn bypassed(topic: &str) -> Obstacle {
+    lasting(format!(
+        "a producer has written to {topic} without a gateway; give it a gateway's address, or stop it"
+    ))
+}
+
+/// Checks that a source has the same partitions and records as earlier in a hold.
+pub(super) fn is_unchanged(earlier: &Ends, now: &Ends) -> Result<(), Obstacle> {
+    let grown =
+        now.iter().find(|(of, end)| earlier.get(of).is_some_and(|earlier| earlier.written < end.written));
+    unless(grown.map(|(of, _)| bypassed(&of.topic)))?;
+    unless((by_topic(earlier) != by_topic(now)).then_some(CHANGED))
+}
+
 impl Facts<'_> {
     pub(super) fn has_passed(&self, time: Duration, since: Option<Instant>) -> bool {
         since.is_some_and(|since| self.now.saturating_duration_since(since) > time)
@@ -98,6 +121,12 @@ impl Facts<'_> {
 
     /// Checks that nothing has failed.
     pub(super) fn are_healthy(&self) -> Result<(), Obstacle> {
+        self.are_sound()?;
+        unless(self.topics.failure.clone().or(self.groups.failure.clone()))
+    }
+
+    /// Does the same only for the copies.
+    fn are_sound(&self) -> Result<(), Obstacle> {
         let mut problems = self.snapshot.problems();
         problems.sort_by_key(|problem| !problem.state.is_stopped());
         unless(
@@ -114,8 +143,7 @@ impl Facts<'_> {
         let differs = self.verified.failures.iter().find(|(_, (differs, _))| *differs);
         unless(differs.map(|(partition, (_, reason))| {
             lasting(format!("{partition} differs from its source: {reason}; --abort undoes the migration"))
-        }))?;
-        unless(self.topics.failure.clone().or(self.groups.failure.clone()))
+        }))
     }
 
     /// Checks that only the last records remain.
@@ -208,13 +236,7 @@ impl Facts<'_> {
         unless(
             (!is_back).then_some("the source was not observed for a while, so its silence is timed anew"),
         )?;
-        let open = self.topics.last.iter().find(|(_, end)| end.stable < end.written);
-        unless(open.map(|(partition, end)| {
-            format!(
-                "{partition} has an open transaction or records that are not replicated, from offset {} on",
-                end.stable
-            )
-        }))?;
+        unless(unstable(&self.topics.last))?;
         self.are_copied(&self.topics.last)
     }
 
@@ -229,21 +251,34 @@ impl Facts<'_> {
         unless(gone.map(|partition| format!("the source does not report {partition}")))
     }
 
-    /// Checks that the source was last seen with the ends that it had when the gateways stopped.
-    pub(super) fn have_held_ends(&self, held: &Ends) -> Result<(), Obstacle> {
-        let compared = || {
-            held.iter().map(|(of, end)| {
-                (of, self.topics.last.get(of).map(|last| last.written).cmp(&Some(end.written)))
-            })
-        };
-        let grown = compared().find(|(_, order)| order.is_gt());
-        unless(grown.map(|(of, _)| {
-            lasting(format!(
-                "a producer has written to {} without a gateway; give it a gateway's address, or stop it",
-                of.topic
-            ))
-        }))?;
-        unless(compared().any(|(_, order)| order.is_lt()).then_some("the source has not answered yet"))
+    /// Returns a partition whose copy has not reached one of its ends. One that the mirror does not know yet counts as reached.
+    pub(super) fn behind(&self, ends: &Ends, which: fn(&End) -> i64) -> Option<Partition> {
+        let mut copies = self.snapshot.partitions.iter().map(|one| (place(one), one.end));
+        copies.find(|(of, copied)| ends.get(of).is_some_and(|end| *copied < which(end))).map(|(of, _)| of)
+    }
+
+    /// Checks that no copy has more records than the source had when the gateways stopped.
+    pub(super) fn are_not_ahead(&self, held: &Ends) -> Result<(), Obstacle> {
+        let ahead = self
+            .snapshot
+            .partitions
+            .iter()
+            .find(|one| held.get(&place(one)).is_some_and(|end| one.end > end.written));
+        unless(ahead.map(|one| bypassed(&one.topic)))
+    }
+
+    /// Checks that the mirror has copied the partitions, configs and ACLs of this look.
+    pub(super) fn have_same_topics(&self, look: &LastLook) -> Result<(), Obstacle> {
+        let known = BTreeSet::from_iter(self.snapshot.partitions.iter().map(place));
+        unless(known.iter().ne(look.ends.keys()).then_some("topics have changed at the source"))?;
+        unless(look.difference.clone())
+    }
+
+    pub(super) fn have_records(&self, ends: &Ends) -> Result<(), Obstacle> {
+        self.are_sound()?;
+        let with_remedy =
+            |why| format!("{why}; kafka-transactions.sh finds and aborts a transaction that hangs").into();
+        self.are_copied(ends).map_err(|behind| unstable(ends).map_or(behind, with_remedy))
     }
 
     pub(super) fn have_ends(&self, ends: &Ends) -> Result<(), Obstacle> {
@@ -268,8 +303,14 @@ impl Facts<'_> {
         self.are_quiet(Duration::ZERO)?;
         self.are_comparable()?;
         unless((!self.are_verified(ends)).then_some("the last records are being verified"))?;
-        unless(Note::worst(self.inventory.missing()))?;
         self.are_replicated()?;
+        self.have_offsets(look)?;
+        unless(look.difference.clone())
+    }
+
+    /// Checks that the target has the committed offsets of this look, and that the mirror misses nothing else.
+    pub(super) fn have_offsets(&self, look: &LastLook) -> Result<(), Obstacle> {
+        unless(Note::worst(self.inventory.missing()))?;
         let copied = self
             .snapshot
             .groups
@@ -284,7 +325,6 @@ impl Facts<'_> {
         };
         unless(
             look.groups.iter().find(is_changed).map(|(id, _)| format!("consumers are still active in {id}")),
-        )?;
-        unless(look.difference.clone())
+        )
     }
 }

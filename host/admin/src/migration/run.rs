@@ -1,7 +1,7 @@
 //! Runs the state machine: gives it the facts, performs its actions, and owns the host and the mirror meanwhile.
 
 use std::collections::BTreeSet;
-use std::future::{pending, ready};
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,17 +12,20 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Acl;
 use verbatim_mirror::direct::{Overtaken, Sealed};
 use verbatim_mirror::mirror::{Inspector, Mirror, MirrorConfig};
+use verbatim_switch::Scope;
 
 use super::Migration;
 use super::actions::{Actions, Undo};
 use super::finish::{self, Promoted};
+use super::hold_steps::HoldSteps;
 use super::host::Host;
 use super::last_look::{self, Copied};
+use super::live;
 use super::machine::{Action, Machine, Outcome, Route};
 use super::observers::Observers;
 use super::obstacles::Obstacle;
 use super::plan::{MOVED, Plan, Step};
-use super::readiness::Hold;
+use super::readiness::{Hold, LastLook};
 use super::report::{Report, Stopped};
 use super::source::Source;
 use super::status::Phase;
@@ -63,6 +66,7 @@ struct Run<'a> {
     fenced: BTreeSet<String>,
     sealed: Option<Sealed>,
     promoted: Option<Promoted>,
+    hold_steps: HoldSteps,
 }
 
 pub(super) async fn run(migration: &Migration, mut plan: Plan) -> anyhow::Result<Report> {
@@ -101,7 +105,8 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
             run.begin(action);
         }
         let tick = if machine.phase() == Some(Phase::CuttingOver) { fast } else { slow };
-        outcome = match run.wait(begun.elapsed().saturating_mul(TICK_FACTOR).clamp(tick, TICK_MAX)).await {
+        let factor = if machine.awaits_last_records() { 1 } else { TICK_FACTOR };
+        outcome = match run.wait(begun.elapsed().saturating_mul(factor).clamp(tick, TICK_MAX)).await {
             Some(Ok(ActionResult::End(result))) => return result,
             ended => {
                 ended.map(|ended| ended.and_then(|output| run.keep(output)).unwrap_or_else(Outcome::Failed))
@@ -129,6 +134,7 @@ impl<'a> Run<'a> {
             fenced,
             sealed,
             promoted,
+            hold_steps: HoldSteps::default(),
         }
     }
 
@@ -136,11 +142,11 @@ impl<'a> Run<'a> {
     fn decide(&mut self, machine: &mut Machine, outcome: Option<Outcome>) -> Option<Action> {
         self.mirror.iter().for_each(|mirror| self.observers.look_at(mirror));
         let mut status = self.migration.status.borrow().clone();
-        let hold = self
-            .plan
-            .cut_over
-            .as_ref()
-            .map(|live| Hold { time: live.hold_time(), waits_for: live.waits_for() });
+        let hold = self.plan.cut_over.as_ref().map(|live| Hold {
+            time: live.hold_time(),
+            limit: live.hold_max(),
+            waits_for: live.waits_for(),
+        });
         let action = self.observers.with_facts(
             self.migration,
             machine.is_fenced(),
@@ -208,8 +214,14 @@ impl<'a> Run<'a> {
     fn begin(&mut self, action: Action) {
         tracing::debug!(action = action.name(), "a step of the migration begins");
         self.work = None;
-        if matches!(action, Action::Switch | Action::Complete | Action::Undo { .. }) {
-            (self.observing, self.inspector) = (None, None);
+        self.hold_steps.begin(&action, Instant::now());
+        match action {
+            // The clients would wait for their requests, and the last records are compared after the switch.
+            Action::Hold(_) => self.observing = None,
+            Action::Switch | Action::Complete | Action::Undo { .. } => {
+                (self.observing, self.inspector) = (None, None)
+            }
+            _ => {}
         }
         let (migration, plan) = (self.migration, self.plan);
         let actions =
@@ -223,10 +235,14 @@ impl<'a> Run<'a> {
             }
             Action::Resume => actions.resume().map_ok(done).boxed(),
             Action::Open => actions.unseal(self.topics()).map_ok(|()| ActionResult::Unsealed).boxed(),
-            Action::CallRoll => actions.call_roll(self.topics()).map_ok(done).boxed(),
-            Action::Hold => {
-                actions.hold(self.topics()).map_ok(|ends| ActionResult::Outcome(Outcome::Held(ends))).boxed()
-            }
+            Action::CallRoll => actions.call_roll(self.scope()).map_ok(done).boxed(),
+            Action::AwaitGap => actions.await_gap(self.scope()).map_ok(ActionResult::Outcome).boxed(),
+            Action::Hold(ends) => actions.hold(self.scope(), ends).map_ok(done).boxed(),
+            Action::CopyRest => attempt(
+                actions
+                    .copy_rest(self.scope(), self.mirror.clone(), self.look())
+                    .map_ok(ActionResult::Outcome),
+            ),
             Action::Announce => actions.announce().map_ok(done).boxed(),
             Action::Switch => actions.switch().map_ok(done).boxed(),
             Action::Fence(topics) => {
@@ -236,21 +252,13 @@ impl<'a> Run<'a> {
             Action::Refresh => {
                 attempt(actions.refresh(self.mirror.clone()).map_ok(ActionResult::Permissions))
             }
-            Action::Look => self.look().unwrap_or_else(|error| ready(Err(error)).boxed()),
+            Action::Look => {
+                attempt(self.look().map_ok(|look| ActionResult::Outcome(Outcome::Looked(Arc::new(look)))))
+            }
             Action::Stop => actions.stop(self.mirror.take().and_then(Arc::into_inner)).map_ok(done).boxed(),
-            Action::Seal(look) => attempt(
-                actions
-                    .seal_and_hand_over(look)
-                    .map_ok(|sealed| sealed.map_or_else(blocked, ActionResult::Sealed)),
-            ),
+            Action::Seal(look) => self.seal(actions, look),
             Action::Promote(look) => {
-                self.promoted = Some(Promoted {
-                    source: Arc::clone(&look),
-                    permissions: Arc::clone(&self.permissions),
-                    snapshot: Arc::clone(&self.observers.snapshot),
-                    inventory: Arc::clone(&self.observers.inventory),
-                    last_write: self.observers.last_write(),
-                });
+                self.promoted = Some(self.promoted(&look));
                 actions.promote(look, self.sealed.take()).map_ok(ActionResult::Outcome).boxed()
             }
             Action::Complete => {
@@ -263,24 +271,54 @@ impl<'a> Run<'a> {
             }
             Action::Undo { cause, unseals, lifts_fence } => {
                 let (mirror, host) = (self.mirror.take().and_then(Arc::into_inner), self.host.take());
-                let undo = Undo { cause, unseals, lifts_fence, topics: self.topics(), mirror, host };
+                let hold = plan.cut_over.as_ref().and_then(|live| self.hold_steps.describe(live.hold_max()));
+                let undo = Undo { cause, unseals, lifts_fence, topics: self.topics(), mirror, host, hold };
                 actions.undo(undo).map(|error| Ok(ActionResult::End(Err(error)))).boxed()
             }
         });
     }
 
-    fn look(&self) -> anyhow::Result<Work<'a>> {
-        let (migration, source) =
-            (self.migration, Source::new(&self.migration.clusters.source, &self.config));
-        let copied = Copied {
-            inspector: self.inspector.clone().context("no mirror has run")?,
+    fn look(&self) -> BoxFuture<'a, anyhow::Result<LastLook>> {
+        let (migration, source, positions) = (self.migration, self.source(), &self.plan.positions);
+        let copied = self.inspector.clone().map(|inspector| Copied {
+            inspector,
             snapshot: Arc::clone(&self.observers.snapshot),
             inventory: Arc::clone(&self.observers.inventory),
             permissions: Arc::clone(&self.permissions),
+        });
+        Box::pin(async move {
+            last_look::look(migration, &source, positions, &copied.context("no mirror has run")?).await
+        })
+    }
+
+    fn seal(&self, actions: Actions<'a>, look: Arc<LastLook>) -> Work<'a> {
+        let sealed = if self.plan.cut_over.is_some() {
+            let have_passed = self.observers.have_passed(&look.topics());
+            actions.seal_in_hold(self.source(), look, have_passed).boxed()
+        } else {
+            actions.seal(look, false).boxed()
         };
-        let positions = &self.plan.positions;
-        let look = async move { last_look::look(migration, &source, positions, &copied).await };
-        Ok(attempt(look.map_ok(|look| ActionResult::Outcome(Outcome::Looked(Arc::new(look))))))
+        attempt(sealed.map_ok(|sealed| sealed.map_or_else(blocked, ActionResult::Sealed)))
+    }
+
+    fn promoted(&self, look: &Arc<LastLook>) -> Promoted {
+        Promoted {
+            source: Arc::clone(look),
+            permissions: Arc::clone(&self.permissions),
+            snapshot: Arc::clone(&self.observers.snapshot),
+            inventory: Arc::clone(&self.observers.inventory),
+            verified: self.observers.verified_ends(),
+            last_write: self.observers.last_write(),
+        }
+    }
+
+    fn source(&self) -> Source {
+        Source::new(&self.migration.clusters.source, &self.config)
+    }
+
+    fn scope(&self) -> Scope {
+        let readers = self.observers.snapshot.groups.iter().map(|one| &one.group).chain(&self.plan.groups);
+        live::scope(&self.migration.config, self.topics(), readers.cloned().collect())
     }
 
     /// Returns the topics that this run moves, including those that were created after the plan.

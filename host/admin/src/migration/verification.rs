@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow, ensure};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use verbatim_client::cluster::Partition;
@@ -12,6 +13,8 @@ use verbatim_mirror::mirror::state::{PartitionStatus, Snapshot, State};
 use verbatim_mirror::verify::{Both, Incremental, Options, PartitionReport, Verdict, Verifier};
 
 use super::status::Status;
+use crate::offsets::Ends;
+use crate::patience::Patience;
 
 /// The shortest pause between two rounds, and the duration of one that leaves little for the next.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -44,6 +47,8 @@ pub(super) struct Verification {
     clusters: u64,
     /// The topics whose stored progress was read.
     known: BTreeSet<String>,
+    /// The factor by which a round must be shorter than the last one to be worth another.
+    gain_min: u32,
     verified: Verified,
 }
 
@@ -66,22 +71,23 @@ impl Verified {
 impl Verification {
     pub(super) fn new(
         mirror: &MirrorConfig,
+        is_live: bool,
         copies: Option<Copies>,
         mandate: Mandate,
         clusters: u64,
     ) -> anyhow::Result<Self> {
-        let mut options = Options::new(mirror.source.clone(), mirror.target.clone(), Vec::new());
-        (options.concurrency, options.bytes_per_second) =
-            (CONCURRENCY, mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get())));
+        // No client of a gateway waits for the last round.
+        let gain_min = if is_live { 2 } else { 1 };
         let (stored, known, verified) =
             ((Instant::now(), BTreeMap::new()), BTreeSet::new(), Verified::default());
         Ok(Self {
-            incremental: Incremental::new(options)?,
+            incremental: incremental(mirror)?,
             copies,
             stored,
             mandate,
             clusters,
             known,
+            gain_min,
             verified,
         })
     }
@@ -112,7 +118,7 @@ impl Verification {
             // Rounds take varying times while the source is busy.
             self.verified.is_current = match self.verified.is_current {
                 true => is_caught_up || took <= SHORT,
-                false => is_whole && (took <= SHORT || took >= last),
+                false => is_whole && (took <= SHORT || took.saturating_mul(self.gain_min) >= last),
             };
             self.verified.counted = self.incremental.verifier().progress().offsets;
             last = if is_whole { took } else { Duration::MAX };
@@ -214,6 +220,62 @@ impl Verification {
             self.stored = (Instant::now(), ends.clone());
         }
     }
+}
+
+fn incremental(mirror: &MirrorConfig) -> anyhow::Result<Incremental> {
+    let mut options = Options::new(mirror.source.clone(), mirror.target.clone(), Vec::new());
+    (options.concurrency, options.bytes_per_second) =
+        (CONCURRENCY, mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get())));
+    Ok(Incremental::new(options)?)
+}
+
+/// Compares the records between the `verified` offsets and the `ends` at which the copies were promoted.
+pub(super) async fn rest(
+    mirror: &MirrorConfig,
+    verified: &BTreeMap<Partition, i64>,
+    ends: &Ends,
+) -> anyhow::Result<()> {
+    let mut due = BTreeMap::from_iter(ends.keys().map(|of| (of.clone(), verified.get(of).copied())));
+    due.retain(|of, from| ends.get(of).is_some_and(|end| from.unwrap_or(0) < end.written));
+    let (mut incremental, mut patience) = (incremental(mirror)?, Patience::default());
+    incremental.set_promoted(ends.iter().map(|(of, end)| (of.clone(), end.written)).collect());
+    while !due.is_empty() {
+        let (reports, mut failure) = match incremental.verify(due.clone()).await {
+            Ok(reports) => (reports, None),
+            Err(error) => (Vec::new(), Some(error.cause())),
+        };
+        for report in reports {
+            let of = Partition { topic: report.topic.clone(), index: report.partition };
+            let end = ends.get(&of).map_or(0, |end| end.written);
+            ensure!(
+                report.verdict != Verdict::Diverged,
+                "the last records of {of} differ from their source: {}; the source still has its own",
+                report.reason
+            );
+            if is_compared(&report, end) {
+                due.remove(&of);
+            } else {
+                failure = Some(format!("{of}: {}", report.reason));
+            }
+        }
+        if !due.is_empty() {
+            let failure = anyhow!(failure.unwrap_or_default());
+            patience
+                .wait(failure)
+                .await
+                .context("the last records were copied, but cannot be compared with their source")?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a report covers all records below this end that both sides still have.
+fn is_compared(report: &PartitionReport, end: i64) -> bool {
+    let is_deleted =
+        [report.bounds.source, report.bounds.target].into_iter().flatten().any(|side| side.start >= end);
+    is_deleted
+        || ![Verdict::Undecided, Verdict::Missing].contains(&report.verdict)
+            && report.range.is_some_and(|range| range.to >= end)
 }
 
 pub(super) fn place(status: &PartitionStatus) -> Partition {

@@ -73,6 +73,12 @@ fn clients(live: &LivePlan) -> Vec<String> {
         lines.extend(rows_of(["CLIENT ID", "USER", "HOST"], rows.collect(), usize::MAX));
     }
     lines.extend(list("Without a gateway", &live.bypassing));
+    if let Some(pause) = live.pause_ms.map(Duration::from_millis) {
+        lines.extend([
+            String::new(),
+            format!("The cut-over will pause writes for about {:.1} s.", pause.as_secs_f64()),
+        ]);
+    }
     lines
 }
 

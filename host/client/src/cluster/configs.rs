@@ -2,22 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::in_cluster::RecordedCopy;
-use verbatim_protocol::messages::DescribeConfigsRequest;
 use verbatim_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
+use verbatim_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use verbatim_protocol::protocol::StrBytes;
 
 use super::ask::{self, NOT_ANSWERED, SET_BY_TOPIC};
 use super::{Cluster, ClusterError};
 use crate::BoxFuture;
 
-/// The maximum number of topics in one request.
+/// The maximum number of topics in one request, and of requests in flight.
 const TOPICS_MAX: usize = 100;
+const REQUESTS_MAX: usize = 10;
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
 
@@ -79,7 +81,7 @@ impl TopicSettings {
         Self { all: configs.into_iter().map(setting).collect(), recorded: None }
     }
 
-    pub(super) fn of(topic: &str, result: Option<DescribeConfigsResult>) -> Result<Self, ClusterError> {
+    fn of(topic: &str, result: Option<DescribeConfigsResult>) -> Result<Self, ClusterError> {
         let refused =
             |code| ClusterError::Refused { what: format!("DescribeConfigs of topic {topic}"), code };
         let result = result.ok_or_else(|| refused(NOT_ANSWERED))?;
@@ -97,7 +99,14 @@ impl TopicSettings {
 }
 
 /// The settings of topics by name. An error of one topic does not affect the others.
-type ByTopic = BTreeMap<String, Result<TopicSettings, ClusterError>>;
+pub(super) type ByTopic = BTreeMap<String, Result<TopicSettings, ClusterError>>;
+
+pub(super) fn by_topic(topics: &[&str], response: DescribeConfigsResponse) -> ByTopic {
+    let mut results: BTreeMap<String, _> =
+        response.results.into_iter().map(|result| (result.resource_name.to_string(), result)).collect();
+    let of = |topic: &&str| ((*topic).to_owned(), TopicSettings::of(topic, results.remove(*topic)));
+    topics.iter().map(of).collect()
+}
 
 impl Cluster {
     /// Requests the settings of these topics from one broker, or from any.
@@ -111,24 +120,22 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<ByTopic, ClusterError>> {
         Box::pin(async move {
             let mut all = ByTopic::new();
-            for topics in topics.chunks(TOPICS_MAX) {
-                let (what, request) =
-                    ("DescribeConfigs", ask::describe_configs(topics, None).with_include_synonyms(true));
-                let response = match node {
-                    Some(node) => self.call_broker(node, what, 1, &request, |_| 0).await?,
-                    None => self.call_any(what, 1, &request, |_| 0).await?,
-                };
-                let mut results: BTreeMap<String, _> = response
-                    .results
-                    .into_iter()
-                    .map(|result| (result.resource_name.to_string(), result))
-                    .collect();
-                for topic in topics {
-                    all.insert((*topic).to_owned(), TopicSettings::of(topic, results.remove(*topic)));
-                }
+            for topics in topics.chunks(TOPICS_MAX * REQUESTS_MAX) {
+                let asked = topics.chunks(TOPICS_MAX).map(|topics| self.some_settings(node, topics));
+                all.extend(try_join_all(Vec::from_iter(asked)).await?.into_iter().flatten());
             }
             Ok(all)
         })
+    }
+
+    async fn some_settings(&self, node: Option<i32>, topics: &[&str]) -> Result<ByTopic, ClusterError> {
+        let (what, request) =
+            ("DescribeConfigs", ask::describe_configs(topics, None).with_include_synonyms(true));
+        let response = match node {
+            Some(node) => self.call_broker(node, what, 1, &request, |_| 0).await?,
+            None => self.call_any(what, 1, &request, |_| 0).await?,
+        };
+        Ok(by_topic(topics, response))
     }
 
     /// Returns a setting of a broker, or `None` if the broker does not have it or this user may not read it.

@@ -8,6 +8,7 @@ use verbatim_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, OffsetFetchRequest,
 };
 
+use super::configs::{ByTopic, by_topic};
 use super::groups::{EPOCHS_FROM, GROUPS_FROM, commit, commit_codes, group_id, read_offsets};
 use super::{Cluster, ClusterError, GroupOffset, Partition, TopicSettings, ask};
 use crate::BoxFuture;
@@ -30,10 +31,26 @@ impl Cluster {
         change: &'a IncrementalAlterConfigsRequest,
     ) -> BoxFuture<'a, Result<Swapped, ClusterError>> {
         Box::pin(async move {
-            let read = |_| ask::describe_configs(&[topic], None);
-            let (mut before, response) =
+            let (mut before, response) = self.swap_all_settings(change).await?;
+            Ok((before.remove(topic).and_then(Result::ok), response))
+        })
+    }
+
+    /// Does the same for any number of topics.
+    ///
+    /// # Errors
+    /// As [`Cluster::call_controller`].
+    #[doc(hidden)]
+    pub fn swap_all_settings<'a>(
+        &'a self,
+        change: &'a IncrementalAlterConfigsRequest,
+    ) -> BoxFuture<'a, Result<(ByTopic, IncrementalAlterConfigsResponse), ClusterError>> {
+        Box::pin(async move {
+            let topics = Vec::from_iter(change.resources.iter().map(|one| one.resource_name.as_str()));
+            let read = |_| ask::describe_configs(&topics, None);
+            let (before, response) =
                 self.read_and_change(None, "IncrementalAlterConfigs", read, 0, change).await?;
-            Ok((TopicSettings::of(topic, before.results.pop()).ok(), response))
+            Ok((by_topic(&topics, before), response))
         })
     }
 

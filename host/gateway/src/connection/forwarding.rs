@@ -1,5 +1,6 @@
 //! The half of a connection that reads the client's requests.
 
+mod routing;
 mod withholding;
 mod writes;
 
@@ -24,6 +25,7 @@ use crate::produce::Gaps;
 use crate::shared::Shared;
 use crate::translation::{self, Exchange, logs, offers, resets, transactions};
 use crate::upstream::expected::{Expected, Forwarded, Queue, Unanswered};
+use crate::upstream::pool::Pool;
 use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
 
@@ -46,6 +48,14 @@ pub(super) struct Forwarder<'a> {
     session: Session<'a>,
     listing: Option<Listing<'a>>,
     gaps: Gaps,
+    fetching: Option<Box<Fetching<'a>>>,
+}
+
+/// The last request, if it is a fetch. At a switch, it is repeated at the next cluster instead of waiting for its time limit.
+struct Fetching<'a> {
+    frame: Frame<'a>,
+    era: u16,
+    recall: oneshot::Sender<()>,
 }
 
 impl<'a> Forwarder<'a> {
@@ -56,12 +66,24 @@ impl<'a> Forwarder<'a> {
         unanswered: Unanswered,
     ) -> Self {
         let session = Session::new(shared, requests.port(), requests.identity(), queue.clone());
-        Self { shared, requests, queue, unanswered, session, listing: None, gaps: Gaps::default() }
+        Self {
+            shared,
+            requests,
+            queue,
+            unanswered,
+            session,
+            listing: None,
+            gaps: Gaps::default(),
+            fetching: None,
+        }
     }
 
     pub(super) async fn run(&mut self, mut broken: oneshot::Receiver<Closed>) -> Result<End, Closed> {
         // The futures are boxed, because most connections are idle.
         loop {
+            while let Some(fetching) = self.fetching.take() {
+                Box::pin(self.follow_fetch(*fetching)).await?;
+            }
             let received = tokio::select! {
                 biased;
                 closed = &mut broken => return Ok(End::ClientGone(closed.map_or(Ok(()), Err))),
@@ -79,9 +101,27 @@ impl<'a> Forwarder<'a> {
         }
     }
 
-    /// Ends the queue, and returns what keeps the connection to the broker open.
-    pub(super) fn finish(self) -> Option<Writer> {
-        self.session.upstream.map(|upstream| upstream.writer)
+    /// Ends the queue, and returns what keeps the connections to brokers open.
+    pub(super) fn finish(self) -> Option<Vec<Writer>> {
+        self.session.upstream.map(Pool::into_writers)
+    }
+
+    async fn follow_fetch(
+        &mut self,
+        Fetching { frame, era, mut recall }: Fetching<'a>,
+    ) -> Result<(), Closed> {
+        let gate = &self.shared.switch.gate;
+        let has_switched = async {
+            tokio::select! {
+                biased;
+                () = recall.closed() => false,
+                () = gate.after(era) => true,
+            }
+        };
+        if self.requests.while_silent(has_switched).await == Some(true) && recall.send(()).is_ok() {
+            Box::pin(self.forward(frame)).await?;
+        }
+        Ok(())
     }
 
     async fn respond(&mut self, frame: Bytes) -> Result<(), Closed> {
@@ -123,7 +163,7 @@ impl<'a> Forwarder<'a> {
         refusal.map_or(Ok(()), Err)
     }
 
-    async fn forward(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
+    async fn forward(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
         let (Frame { key, version, .. }, gate) = (&frame, &self.shared.switch.gate);
         let (era, is_produce) = (gate.era(), *key == ApiKey::Produce.number());
         let translates = self.shared.translates(&era);
@@ -143,7 +183,8 @@ impl<'a> Forwarder<'a> {
         } else if self.requests.has_closed() {
             return Ok(());
         } else if !translates && gate.stage() < Stage::Holding {
-            return self.pass_on(frame, era, None).await;
+            let sent = forwarded(&frame, era, None);
+            return self.pass_on(&mut frame, sent).await;
         } else if let Some(shapes) = translation::shapes(*key) {
             return Box::pin(self.translate(frame, shapes)).await;
         }
@@ -156,22 +197,21 @@ impl<'a> Forwarder<'a> {
         };
         let Some(pass) = self.requests.unless_closed(admitted).await.transpose()? else { return Ok(()) };
         if offers::IMMOVABLE_HEARTBEATS.contains(key) {
-            let broker = self.session.upstream(&pass.era).await.map_err(upstream)?;
+            let broker = self.session.at_home(&pass.era).await.map_err(upstream)?;
             let response = broker.ask(frame.bytes.clone(), Duration::ZERO).await.map_err(upstream)?;
             offers::note_immovable(&pass.era, &frame.bytes, &response);
             return self.respond(whole(response)).await;
         }
-        self.pass_on(frame, Arc::clone(&pass.era), Some(pass)).await
+        let sent = forwarded(&frame, Arc::clone(&pass.era), Some(pass));
+        self.pass_on(&mut frame, sent).await
     }
 
-    async fn pass_on(
-        &mut self,
-        mut frame: Frame<'a>,
-        era: Arc<Era>,
-        pass: Option<Pass>,
-    ) -> Result<(), Closed> {
-        let withheld = self.withhold(&era, &mut frame).await?;
-        self.send(framed(frame.bytes.clone()), Forwarded { withheld, ..forwarded(&frame, era, pass) }).await
+    async fn pass_on(&mut self, frame: &mut Frame<'a>, mut sent: Forwarded<'a>) -> Result<(), Closed> {
+        sent.withheld = self.withhold(&sent.era, frame).await?;
+        match self.reroute(&sent.era, frame).await? {
+            Some(parts) => self.send_parts(parts, sent).await,
+            None => self.send(framed(frame.bytes.clone()), sent).await,
+        }
     }
 
     fn list(&mut self, frame: &[u8]) {
@@ -186,23 +226,24 @@ impl<'a> Forwarder<'a> {
     async fn translate(&mut self, mut frame: Frame<'a>, shapes: Shapes) -> Result<(), Closed> {
         let (shared, key, version, bytes) = (self.shared, frame.key, frame.version, frame.bytes.len());
         let own_id = resets::POSITIONING.contains(&key).then(|| client_id(&frame.bytes).into_owned());
+        let fetch = (key == ApiKey::Fetch.number() && shared.target.is_some()).then(|| frame.bytes.clone());
         let mut request =
             shapes.request(version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
-        let begun =
-            if transactions::BEGINNING.contains(&key) { request.text("transactional_id") } else { "" };
+        let name =
+            if translation::COORDINATED.contains(&key) { request.text("transactional_id") } else { "" };
+        let begun = if transactions::BEGINNING.contains(&key) { name } else { "" };
         let Some(pass) = self.requests.unless_closed(admit(shared, key, begun)).await.transpose()? else {
             return Ok(());
         };
+        pass.era.usage.renew(name);
         logs::for_cluster(&pass.era, &mut request);
         let resuming = own_id.and_then(|id| pass.era.resuming(&id, self.session.client.principal.name()));
         if !translation::COORDINATED.contains(&key) && resuming.is_none() {
             frame.bytes = request.into_frame();
-            return self.pass_on(frame, Arc::clone(&pass.era), Some(pass)).await;
+            return self.pass_on_translated(frame, fetch, pass).await;
         }
-        let (client, upstream) =
-            (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
-        let mut exchange =
-            Exchange { switch: &shared.switch, era: &pass.era, key, version, shapes, client, upstream };
+        let (client, pool) = (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
+        let mut exchange = Exchange { shared, era: &pass.era, key, version, shapes, client, pool };
         let exchanged = async {
             match &resuming {
                 None => exchange.with_transaction(request).await,
@@ -224,11 +265,39 @@ impl<'a> Forwarder<'a> {
         self.respond(response).await
     }
 
-    async fn send(&mut self, frame: impl Buf, mut sent: Forwarded<'a>) -> Result<(), Closed> {
+    /// Passes on a request. `fetch` has the bytes of one that a switch may have to repeat.
+    async fn pass_on_translated(
+        &mut self,
+        mut frame: Frame<'a>,
+        fetch: Option<Bytes>,
+        pass: Pass,
+    ) -> Result<(), Closed> {
+        let (era, mut sent) = (pass.era.number, forwarded(&frame, Arc::clone(&pass.era), Some(pass)));
+        let Some(bytes) = fetch else { return self.pass_on(&mut frame, sent).await };
+        let (recall, recalled) = oneshot::channel();
+        sent.recalled = Some(recalled);
+        self.pass_on(&mut frame, sent).await?;
+        self.fetching = Some(Box::new(Fetching { frame: Frame { bytes, ..frame }, era, recall }));
+        Ok(())
+    }
+
+    async fn send(&mut self, frame: impl Buf, sent: Forwarded<'a>) -> Result<(), Closed> {
+        let home = self.session.upstream(&sent.era).await.map_err(upstream)?.home.id;
+        self.send_parts(vec![(home, frame)], sent).await
+    }
+
+    async fn send_parts(
+        &mut self,
+        parts: Vec<(i32, impl Buf)>,
+        mut sent: Forwarded<'a>,
+    ) -> Result<(), Closed> {
         let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !translation::only_reads(sent.key)));
-        let broker = self.session.upstream(&sent.era).await.map_err(upstream)?;
+        // The parts are for the connections that it has now.
+        let pool = self.session.upstream.as_mut().ok_or_else(|| Closed::because("it has no broker"))?;
+        sent.brokers = parts.iter().map(|(node, _)| *node).collect();
+        sent.is_rerouted = sent.brokers != [pool.home.id];
         shared.counters.requests.add(1);
-        shared.counters.request_bytes.add(frame.remaining());
+        shared.counters.request_bytes.add(parts.iter().map(|(_, frame)| frame.remaining()).sum());
         // A switch must know the fate of each change, also if its client has gone.
         let is_awaited = pass.is_some() && shared.translates(&sent.era) && !Mutant::DroppedWrites.is_active();
         sent.unanswered = is_awaited.then(|| self.unanswered.clone());
@@ -236,7 +305,7 @@ impl<'a> Forwarder<'a> {
         let expected =
             if has_response { Expected::Response(Box::new(sent)) } else { Expected::Ready(Bytes::new()) };
         let is_allowed = || pass.as_ref().is_none_or(|pass| shared.switch.gate.honors(pass));
-        only_while(is_allowed, broker.send(frame, expected))
+        only_while(is_allowed, pool.send(parts, expected))
             .await
             .ok_or_else(|| Closed::because(NO_LEASE))?
             .map_err(upstream)
@@ -267,6 +336,10 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         key,
         version,
         correlation_id,
+        brokers: Vec::new(),
+        is_rerouted: false,
+        detour: None,
+        recalled: None,
         refused: None,
         withheld: None,
         sequences: Default::default(),

@@ -1,30 +1,36 @@
 //! The half of a connection that reads the broker's responses.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
+use futures_util::future::select_all;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use verbatim_net::Reader;
-use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
+use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Reserved, Responses};
 use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::{
     DescribeConfigsRequest, DescribeQuorumRequest, FetchRequest, MetadataRequest, ProduceRequest,
 };
 use verbatim_protocol::protocol::Encodable;
+use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::shape::{Limits, addresses};
 use verbatim_protocol::{ApiKey, RequestBody, Response, messages, response};
 
 use super::hidden;
+use crate::parts;
 use crate::produce::Turns;
 use crate::shared::Shared;
 use crate::translation;
+use crate::translation::pieces::FetchPieces;
 use crate::translation::uses::{self, FetchSession};
 use crate::upstream::expected::{Expected, Forwarded};
 use crate::upstream::{NO_LEASE, framed};
 
-/// The most that a connection holds of a response that it need not change, such as that to Fetch.
+/// The most that a connection holds of a response to Fetch, or of another one that it need not change.
 const PIECE_BYTES: usize = 256 << 10;
 
 struct Responder<'a> {
@@ -32,7 +38,9 @@ struct Responder<'a> {
     client: Responses<'a, Shared>,
     /// Reports that the client gets no more responses. The later ones are discarded.
     broken: Option<oneshot::Sender<Closed>>,
-    broker: Option<BufReader<Reader>>,
+    brokers: BTreeMap<i32, BufReader<Reader>>,
+    /// The id of the broker whose response is being read.
+    current: i32,
     turns: Turns,
     fetched: FetchSession,
 }
@@ -48,7 +56,8 @@ pub(super) async fn respond<'a>(
         shared,
         client,
         broken: Some(broken),
-        broker: None,
+        brokers: BTreeMap::new(),
+        current: -1,
         turns: Turns::default(),
         fetched: FetchSession::default(),
     };
@@ -67,21 +76,23 @@ pub(super) async fn respond<'a>(
 }
 
 impl<'a> Responder<'a> {
-    /// Waits until the broker sends something or closes the connection.
+    /// Waits until a broker sends something or closes the connection.
     async fn stirs(&mut self) {
-        match &mut self.broker {
-            Some(broker) => _ = broker.fill_buf().await,
-            None => std::future::pending().await,
+        match self.brokers.len() {
+            0 => std::future::pending().await,
+            _ => _ = select_all(self.brokers.values_mut().map(|broker| Box::pin(broker.fill_buf()))).await,
         }
     }
 
     async fn handle(&mut self, expected: Expected<'a>) -> Result<(), Closed> {
         match expected {
-            Expected::From(reader) => self.broker = Some(BufReader::with_capacity(BUFFER_BYTES, reader)),
-            Expected::Retired(writer) => drop(writer),
+            Expected::From(node, reader) => {
+                _ = self.brokers.insert(node, BufReader::with_capacity(BUFFER_BYTES, reader))
+            }
+            Expected::Retired(node, writer) => drop((self.brokers.remove(&node), writer)),
             Expected::Reached(gateway) => _ = gateway.send(()),
-            Expected::Own(gateway) => {
-                let length = self.length().await?;
+            Expected::Own(node, gateway) => {
+                let length = self.length(node).await?;
                 let _reserved = self.client.reserve(length).await?;
                 _ = gateway.send(self.whole(length).await?);
             }
@@ -89,50 +100,100 @@ impl<'a> Responder<'a> {
                 self.write(frame).await;
                 self.client.done();
             }
-            Expected::Response(request) => self.pass_on(&request).await.map(|()| self.client.done())?,
+            Expected::Response(mut request) => {
+                if !self.is_recalled(&mut request).await {
+                    self.pass_on(&request).await?;
+                    self.client.done();
+                }
+            }
         }
         Ok(())
     }
 
+    /// Waits for the response to a fetch, unless a switch comes first. The connections to the former cluster are useless then.
+    async fn is_recalled(&mut self, request: &mut Forwarded<'a>) -> bool {
+        let Some(mut recalled) = request.recalled.take() else { return false };
+        let is_recalled = tokio::select! {
+            biased;
+            () = self.stirs() => {
+                recalled.close();
+                recalled.try_recv().is_ok()
+            }
+            result = &mut recalled => result.is_ok(),
+        };
+        if is_recalled {
+            self.brokers.clear();
+        }
+        is_recalled
+    }
+
+    /// Reads the responses to all parts of a request. The first has this length.
+    async fn joined(
+        &mut self,
+        request: &Forwarded<'a>,
+        mut length: usize,
+    ) -> Result<(Bytes, Vec<Reserved<'a>>), Closed> {
+        let (mut frames, mut reserved, mut others) = (Vec::new(), Vec::new(), request.brokers.iter().skip(1));
+        loop {
+            reserved.push(self.client.reserve(length).await?);
+            let frame = self.whole(length).await?;
+            check_order(request, &frame)?;
+            if request.brokers.len() == 1 {
+                return Ok((frame, reserved));
+            }
+            frames.push(frame);
+            let Some(node) = others.next() else { break };
+            length = self.length(*node).await?;
+            self.shared.counters.response_bytes.add(length);
+        }
+        let joined = parts::join(request.key, request.version, request.correlation_id, frames);
+        Ok((joined.map_err(Closed::because)?, reserved))
+    }
+
+    /// Returns true if a switch may have gone on without this gateway. Only the response to a read may pass then.
+    fn is_late(&self, request: &Forwarded<'a>) -> Result<bool, Closed> {
+        let is_late = request.pass.as_ref().is_some_and(|pass| !self.shared.switch.gate.honors(pass));
+        if is_late && !translation::only_reads(request.key) {
+            Err(Closed::because(NO_LEASE))
+        } else {
+            Ok(is_late)
+        }
+    }
+
     async fn pass_on(&mut self, request: &Forwarded<'a>) -> Result<(), Closed> {
-        let (length, brokers) = (self.length().await?, &self.shared.brokers);
+        let (length, brokers) =
+            (self.length(request.brokers.first().copied().unwrap_or(-1)).await?, &self.shared.brokers);
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
         let (shape, key) = (addresses::shape(request.key, request.version), ApiKey::from_number(request.key));
         let (role, translated) = (
             self.shared.side(&request.era).role,
             translation::shapes(request.key).filter(|_| self.shared.translates(&request.era)),
         );
-        let is_late = request.pass.as_ref().is_some_and(|pass| !self.shared.switch.gate.honors(pass));
-        if is_late && !translation::only_reads(request.key) {
-            return Err(Closed::because(NO_LEASE));
-        }
+        // The broker has chosen the records before it sends the length, so a later switch does not concern them.
+        let is_in_time = !self.is_late(request)?;
+        let is_large_fetch = key == Some(ApiKey::Fetch) && length > PIECE_BYTES && request.brokers.len() == 1;
         if shape.is_none()
-            && translated.is_none()
+            && (translated.is_none() || is_large_fetch && is_in_time)
             && !request.is_judged()
             && request.withheld.is_none()
             && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
         {
-            return self.stream(request, length).await;
+            let pieces =
+                translated.map(|shapes| FetchPieces::new(shapes, request.version, request.era.number));
+            return self.stream(request, length, pieces).await;
         }
-        let _reserved = self.client.reserve(length).await?;
-        let mut frame = self.whole(length).await?;
-        check_order(request, &frame)?;
+        let (mut frame, _reserved) = self.joined(request, length).await?;
+        let is_late = self.is_late(request)?;
         if let Some(shape) = shape {
             let replaced =
                 addresses::replace((shape, request.version), frame, &brokers.host, |id, host, port| {
                     brokers.advertise(role, id, host, port)
                 });
-            frame = replaced.map_err(|error| {
-                Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
-            })?;
+            frame = replaced.map_err(|error| malformed(request, error))?;
         }
         if let Some(shapes) = translated {
             let mut response = shapes.response(request.version, frame).map_err(Closed::because)?;
-            match key {
-                Some(ApiKey::Produce) => uses::note_write(&request.era, &response, request.producer),
-                Some(ApiKey::Fetch) => self.fetched.note(&request.era, &response),
-                _ => {}
-            }
+            self.note(request, &response);
             if request.is_unwanted {
                 // A broker tells such a producer in the same way that it needs new metadata.
                 if translation::errors(&response).any(|code| code != 0) {
@@ -146,6 +207,18 @@ impl<'a> Responder<'a> {
         let frame = with_withheld(request, self.edit(request, frame, is_late)?)?;
         self.write(framed(frame)).await;
         Ok(())
+    }
+
+    /// Notes what a translated response tells about the topics in use and their leaders.
+    fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
+        match ApiKey::from_number(request.key) {
+            Some(ApiKey::Produce) => uses::note_write(&request.era, response, request.producer),
+            Some(ApiKey::Fetch) => self.fetched.note(&request.era, response),
+            _ => {}
+        }
+        if request.is_rerouted {
+            translation::logs::note_elections(&request.era, response);
+        }
     }
 
     async fn write(&mut self, bytes: impl Buf) {
@@ -187,7 +260,12 @@ impl<'a> Responder<'a> {
     }
 
     /// Passes on a response piece by piece, so that a slow client slows down its broker's connection instead of using memory.
-    async fn stream(&mut self, request: &Forwarded<'a>, length: usize) -> Result<(), Closed> {
+    async fn stream(
+        &mut self,
+        request: &Forwarded<'a>,
+        length: usize,
+        mut pieces: Option<FetchPieces>,
+    ) -> Result<(), Closed> {
         let size = length.min(PIECE_BYTES);
         let _reserved = self.client.reserve(size).await?;
         let mut piece = BytesMut::with_capacity(size);
@@ -196,19 +274,28 @@ impl<'a> Responder<'a> {
         }
         check_order(request, &piece)?;
         let head = i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
-        self.write(Buf::chain(&head[..], piece.chunk())).await;
-        let mut left = length - piece.len();
-        while left > 0 {
-            piece.clear();
-            self.read(&mut piece, left.min(size)).await?;
-            left -= piece.len();
-            self.write(piece.chunk()).await;
+        let (mut head, mut left) = (&head[..], length);
+        while piece.len() < left {
+            let ready = pieces.as_mut().map_or(Ok(piece.len()), |pieces| pieces.translate(&mut piece));
+            let ready = ready.map_err(|error| malformed(request, error))?;
+            self.write(Buf::chain(std::mem::take(&mut head), piece.get(..ready).unwrap_or_default())).await;
+            piece.copy_within(ready.., 0);
+            piece.truncate(piece.len() - ready);
+            left -= ready;
+            self.read(&mut piece, left).await?;
         }
+        // The client can act on the response as soon as it has the last piece.
+        if let Some(mut pieces) = pieces {
+            let outline = pieces.translate(&mut piece).and_then(|_| pieces.finish());
+            self.note(request, &outline.map_err(|error| malformed(request, error))?);
+        }
+        self.write(Buf::chain(head, piece)).await;
         Ok(())
     }
 
     /// Waits for the next response, which may take as long as the client is willing to wait.
-    async fn length(&mut self) -> Result<usize, Closed> {
+    async fn length(&mut self, node: i32) -> Result<usize, Closed> {
+        self.current = node;
         let length = self.broker()?.read_i32().await.map_err(lost)?;
         usize::try_from(length).map_err(|_| lost(io::ErrorKind::InvalidData.into()))
     }
@@ -233,7 +320,7 @@ impl<'a> Responder<'a> {
     }
 
     fn broker(&mut self) -> Result<&mut BufReader<Reader>, Closed> {
-        self.broker.as_mut().ok_or_else(|| lost(io::ErrorKind::NotConnected.into()))
+        self.brokers.get_mut(&self.current).ok_or_else(|| lost(io::ErrorKind::NotConnected.into()))
     }
 }
 
@@ -280,6 +367,10 @@ fn edited<R: RequestBody<Response: Encodable>>(
     // The header has no tagged fields.
     frame.put_bytes(0, usize::from(R::KEY.api().response_header_version(request.version) > 0));
     response.encode(&mut frame, request.version).map(|()| frame.freeze()).map_err(Closed::because)
+}
+
+fn malformed(request: &Forwarded<'_>, error: impl Display) -> Closed {
+    Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
 }
 
 fn lost(error: io::Error) -> Closed {

@@ -11,7 +11,8 @@ use verbatim_switch::Era;
 
 use crate::shared::Shared;
 use crate::upstream::Upstream;
-use crate::upstream::expected::{Expected, Queue};
+use crate::upstream::expected::Queue;
+use crate::upstream::pool::Pool;
 
 const NO_BROKER: &str = "no broker runs behind this port";
 const LOGIN_REMEDY: &str =
@@ -25,7 +26,7 @@ pub(super) struct Session<'a> {
     pub(super) greeting: Option<Bytes>,
     /// The era and the broker whose versions the client knows, or that it is connected to.
     chosen: Option<(u16, Broker)>,
-    pub(super) upstream: Option<Upstream<'a>>,
+    pub(super) upstream: Option<Pool<'a>>,
 }
 
 impl<'a> Session<'a> {
@@ -54,12 +55,18 @@ impl<'a> Session<'a> {
         self.connect_or_report(era).await
     }
 
-    pub(super) async fn upstream(&mut self, era: &Era) -> Result<&mut Upstream<'a>, ClientError> {
+    pub(super) async fn upstream(&mut self, era: &Era) -> Result<&mut Pool<'a>, ClientError> {
         self.follow(era).await;
         if self.upstream.is_none() {
             Box::pin(self.connect_or_report(era)).await?;
         }
-        self.upstream.as_mut().ok_or_else(no_broker)
+        let pool = self.upstream.as_mut().ok_or_else(no_broker)?;
+        pool.retire_idle().await;
+        Ok(pool)
+    }
+
+    pub(super) async fn at_home(&mut self, era: &Era) -> Result<&mut Upstream<'a>, ClientError> {
+        self.upstream(era).await?.at_home().await
     }
 
     /// Gives up a broker of an earlier era, or one that has answered for another which is now known.
@@ -71,8 +78,7 @@ impl<'a> Session<'a> {
         if self.chosen.take_if(is_outdated).is_some()
             && let Some(old) = self.upstream.take()
         {
-            // The next request notices a connection that has ended.
-            _ = self.queue.send(Expected::Retired(old.writer)).await;
+            old.retire().await;
         }
     }
 
@@ -107,18 +113,14 @@ impl<'a> Session<'a> {
         let security =
             self.shared.side(era).logins.of(principal.name(), Some(&self.client)).map_err(denied)?;
         if let Some(upstream) = &mut self.upstream {
-            upstream.security = security;
+            upstream.set_security(security);
             return Ok(());
         }
         let mut opened = Err(no_broker());
         for broker in self.candidates(era) {
-            opened = Upstream::open(
-                broker.address.clone(),
-                security.clone(),
-                self.greeting.clone(),
-                self.queue.clone(),
-            )
-            .await;
+            let mut pool =
+                Pool::new(broker.clone(), security.clone(), self.greeting.clone(), self.queue.clone());
+            opened = pool.at_home().await.map(drop).map(|()| pool);
             self.chosen = Some((era.number, broker));
             if !matches!(opened, Err(ClientError::Connect(_))) {
                 break;

@@ -4,25 +4,28 @@
 //! the other cluster, and are hidden. A consumer then never validates its position, during which it would leave it out of its commits.
 
 use verbatim_batch::{OVERHEAD_LEN, Prefix};
-use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::FetchResponse;
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::Era;
 
 const EPOCHS_OF_ERA: i64 = 1 << 20;
 const NO_EPOCH: i32 = -1;
-/// Lower than any leader's, so that the client is told to refresh its metadata.
-const FENCED_EPOCH: i64 = -2;
+/// Lower than any leader's, so that the client is told to refresh its metadata, unless the gateway knows the leader.
+pub(crate) const FENCED_EPOCH: i32 = -2;
+pub(super) const LEADER_EPOCH: &str = "leader_epoch";
 const OF_RECORDS: [&str; 2] = ["committed_leader_epoch", "last_fetched_epoch"];
 
 pub(crate) fn for_cluster(era: &Era, request: &mut Fields) {
     request.change_numbers(&OF_RECORDS, |_| NO_EPOCH.into());
     if era.number > 0 {
         request.change_uuids("topic_id", |id| era.topic_ids.get(&id).copied().unwrap_or(id));
-        request.change_numbers(&["current_leader_epoch"], |epoch| match (epoch, epoch - first_epoch(era)) {
-            (..0, _) => epoch,
-            (_, ..0) => FENCED_EPOCH,
-            (_, real) => real,
+        request.change_numbers(&["current_leader_epoch"], |epoch| {
+            match (epoch, epoch - first_epoch(era.number)) {
+                (..0, _) => epoch,
+                (_, ..0) => FENCED_EPOCH.into(),
+                (_, real) => real,
+            }
         });
     }
 }
@@ -30,21 +33,35 @@ pub(crate) fn for_cluster(era: &Era, request: &mut Fields) {
 pub(crate) fn for_client(era: &Era, key: i16, response: &mut Fields) {
     match ApiKey::from_number(key) {
         Some(ApiKey::Fetch) => response.change_bytes("records", hide_epochs),
-        Some(ApiKey::ListOffsets) => response.set("leader_epoch", NO_EPOCH),
+        Some(ApiKey::ListOffsets) => response.set(LEADER_EPOCH, NO_EPOCH),
         Some(ApiKey::OffsetFetch) => response.change_numbers(&OF_RECORDS, |_| NO_EPOCH.into()),
         // The client has its epoch from elsewhere, and a switch truncates nothing.
         Some(ApiKey::OffsetForLeaderEpoch) if era.number > 0 => {
-            response.set("leader_epoch", 0);
+            response.set(LEADER_EPOCH, 0);
             response.set("end_offset", i64::MAX);
         }
         _ => {}
     }
     if era.number > 0 {
         response.change_uuids("topic_id", |id| era.handover.topic_ids.get(&id).copied().unwrap_or(id));
-        response.change_numbers(
-            &["leader_epoch"],
-            |epoch| if epoch < 0 { epoch } else { epoch + first_epoch(era) },
-        );
+        response.change_numbers(&[LEADER_EPOCH], |epoch| raised(era.number, epoch));
+    }
+}
+
+/// Notes the partitions whose leader has changed since the switch.
+pub(crate) fn note_elections(era: &Era, response: &Fields) {
+    const MOVED: [ErrorCode; 3] =
+        [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownTopicOrPartition];
+    let (mut topic, mut index) = ("", -1);
+    for field in response.all(&["name", "topic", "index", "partition_index", "error_code"]) {
+        match field.name {
+            "name" | "topic" => topic = field.text(),
+            "error_code" if MOVED.iter().any(|code| field.number() == i64::from(code.number())) => {
+                era.forget_leader(topic, index)
+            }
+            "error_code" => {}
+            _ => index = field.number().try_into().unwrap_or(-1),
+        }
     }
 }
 
@@ -55,17 +72,28 @@ pub(crate) fn remove_records(response: &mut FetchResponse) {
     }
 }
 
-fn first_epoch(era: &Era) -> i64 {
-    i64::from(era.number) * EPOCHS_OF_ERA
+fn first_epoch(era: u16) -> i64 {
+    i64::from(era) * EPOCHS_OF_ERA
+}
+
+pub(super) fn raised(era: u16, epoch: i64) -> i64 {
+    if epoch < 0 { epoch } else { epoch + first_epoch(era) }
+}
+
+fn hide_epochs(mut batches: &mut [u8]) {
+    while !batches.is_empty() {
+        let size = hide_epoch(batches);
+        batches = batches.get_mut(size..).unwrap_or_default();
+    }
 }
 
 /// Changes a field that the checksum does not cover. Earlier formats have their checksum in its place.
-fn hide_epochs(mut batches: &mut [u8]) {
-    while let Some(prefix) = Prefix::read(batches) {
-        let rest = batches.get_mut(OVERHEAD_LEN..).unwrap_or_default();
-        if let Some(epoch) = rest.first_chunk_mut().filter(|_| prefix.magic == 2) {
-            *epoch = NO_EPOCH.to_be_bytes();
-        }
-        batches = rest.get_mut(prefix.batch_length.try_into().unwrap_or(usize::MAX)..).unwrap_or_default();
+/// Returns the size of the first batch, or the maximum if it has none.
+pub(super) fn hide_epoch(batches: &mut [u8]) -> usize {
+    let Some(prefix) = Prefix::read(batches) else { return usize::MAX };
+    let rest = batches.get_mut(OVERHEAD_LEN..).unwrap_or_default();
+    if let Some(epoch) = rest.first_chunk_mut().filter(|_| prefix.magic == 2) {
+        *epoch = NO_EPOCH.to_be_bytes();
     }
+    usize::try_from(prefix.batch_length).map_or(usize::MAX, |length| OVERHEAD_LEN + length)
 }

@@ -24,7 +24,7 @@ use crate::continued::Progress;
 use crate::produce::retries::distance;
 use crate::produce::{Answer, Refused};
 use crate::shared::Shared;
-use crate::upstream::Upstream;
+use crate::upstream::pool::Pool;
 
 /// The time in which a producer repeats its first batch if a later one is refused. If it has none, its leader has forgotten it.
 const REPEATED_WITHIN: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ pub(crate) async fn translate(
     shared: &Shared,
     era: &Era,
     request: &mut ProduceRequest,
-    upstream: &mut Upstream<'_>,
+    pool: &mut Pool<'_>,
 ) -> Refused {
     let (name, mut batches) = (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
     for topic in &mut request.topic_data {
@@ -53,7 +53,7 @@ pub(crate) async fn translate(
         }
     }
     if batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch)) {
-        upstream.catch_up().await;
+        pool.catch_up().await;
     }
     let answers = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
     let answers: Vec<_> = stream::iter(answers).buffered(CONCURRENT_MAX).collect().await;

@@ -6,7 +6,6 @@ use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids};
 
 use super::{ERROR, Exchange, errors, replace_errors};
@@ -27,28 +26,13 @@ enum Retry {
     Init,
 }
 
-/// Returns the identity of a producer at the cluster, or `None` if it was fenced before a switch.
-pub(super) fn at_cluster(era: &Era, transactional_id: &str, client: Identity) -> Option<Identity> {
-    if transactional_id.is_empty()
-        || !producer_ids::is_carried(client.id, era.number)
-        || Mutant::UnmappedProducer.is_active()
-    {
-        return Some(Identity { id: producer_ids::at_cluster(client.id, era.number), ..client });
-    }
-    era.handover
-        .transactors
-        .get(transactional_id)
-        .filter(|latest| latest.at_client == client)
-        .map(|latest| latest.at_cluster)
-}
-
 impl Exchange<'_, '_> {
     pub(crate) async fn with_transaction(&mut self, mut request: Fields) -> anyhow::Result<Fields> {
         let (era, name) = (self.era, request.text("transactional_id").to_owned());
         let client =
             Identity { id: request.number(ID).unwrap_or(-1), epoch: request.number(EPOCH).unwrap_or(-1) };
         let (real, commits) =
-            (at_cluster(era, &name, client), request.number::<i8>("committed").map(|flag| flag != 0));
+            (era.at_cluster(&name, client), request.number::<i8>("committed").map(|flag| flag != 0));
         set(
             &mut request,
             real.unwrap_or(Identity { id: producer_ids::at_cluster(client.id, era.number), ..client }),
@@ -57,8 +41,8 @@ impl Exchange<'_, '_> {
             None if self.key == TXN_OFFSET_COMMIT => self.refuse_offsets(request).await?,
             _ => self.with_member(request).await?,
         };
-        response.change_numbers(&[ID], |id| producer_ids::at_client(id, era.number).unwrap_or(id));
-        if let Some(latest) = era.handover.transactors.get(&name) {
+        response.change_numbers(&[ID], |id| era.at_client(&name, id).unwrap_or(id));
+        if let Some(latest) = era.transactor(&name).as_deref() {
             if real.is_none() {
                 let fenced = if self.version < FENCED_FROM {
                     ErrorCode::InvalidProducerEpoch.number()
@@ -68,7 +52,7 @@ impl Exchange<'_, '_> {
                 replace_errors(&mut response, &[ErrorCode::InvalidProducerIdMapping.number()], fenced);
             }
             if let Some(retry) = self.retry(client, commits, latest, &response) {
-                let result = timeout(LOOK_MAX, former_result(self.switch, era, retry, &name, latest))
+                let result = timeout(LOOK_MAX, former_result(&self.shared.switch, era, retry, &name, latest))
                     .await
                     .map_err(Into::into)
                     .flatten();
@@ -131,10 +115,8 @@ async fn former_result(
     if !era.site.is_untouched(name, latest.at_cluster).await? {
         return Ok(None);
     }
-    let has_raised = async {
-        let id = producer_ids::at_cluster(latest.at_client.id, era.number.saturating_sub(1));
-        switch.former(era).await?.has_raised_epoch(name, Identity { id, ..latest.at_client }).await
-    };
+    let has_raised =
+        async { switch.former(era).await?.has_raised_epoch(name, latest.at_former_cluster()).await };
     Ok(match retry {
         Retry::End { is_same_result: true } => Some(ErrorCode::None),
         Retry::End { is_same_result: false } => Some(ErrorCode::InvalidTxnState),

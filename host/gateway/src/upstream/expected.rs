@@ -10,6 +10,7 @@ use verbatim_net::{Reader, Writer};
 use verbatim_protocol::Response;
 use verbatim_switch::{Era, Pass};
 
+use crate::detours::Detour;
 use crate::produce::{Refused, Sequences};
 
 pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
@@ -17,16 +18,16 @@ pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
 pub(crate) type Unanswered = mpsc::Sender<Infallible>;
 
 pub(crate) enum Expected<'a> {
-    /// Later responses come from this connection to a broker.
-    From(Reader),
+    /// The later responses of the broker with this id come from this connection.
+    From(i32, Reader),
     /// A connection that had to stay open for the responses before this entry.
-    Retired(Writer),
+    Retired(i32, Writer),
     /// Tells that the earlier requests are answered.
     Reached(oneshot::Sender<()>),
     /// The broker's response to the client.
     Response(Box<Forwarded<'a>>),
     /// The broker's response to the gateway.
-    Own(oneshot::Sender<Bytes>),
+    Own(i32, oneshot::Sender<Bytes>),
     /// The gateway's response to the client, with its length. It is empty if the request has none.
     Ready(Bytes),
 }
@@ -35,6 +36,12 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
+    /// The brokers that have got a part of it, and true if the gateway has chosen any of them.
+    pub(crate) brokers: Vec<i32>,
+    pub(crate) is_rerouted: bool,
+    pub(crate) detour: Option<Detour>,
+    /// Tells that the client gets the response of the next cluster instead.
+    pub(crate) recalled: Option<oneshot::Receiver<()>>,
     /// The refused batches keep the memory of their request.
     pub(crate) refused: Option<(Refused, Reserved<'a>)>,
     /// The results for the topics that the gateway has taken out of any other request.

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::sleep;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Permit as _, TopicSettings};
-use verbatim_protocol::messages::IncrementalAlterConfigsResponse;
+use verbatim_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::claims::Claims;
 use super::held::{is_held, is_temporary};
@@ -21,6 +22,19 @@ use crate::requests::{self, Denied, incomplete, judge};
 const REPAIRS_MAX: usize = 3;
 /// The time in which the brokers learn of a change.
 const SPREAD: Duration = Duration::from_millis(500);
+
+/// The changes of a copy, with the state and the configs on which they are based.
+pub(super) struct Alteration<'a> {
+    pub(super) state: &'a Arc<CopyState>,
+    pub(super) known: &'a TopicSettings,
+    pub(super) changes: Vec<Change>,
+}
+
+impl Alteration<'_> {
+    pub(super) fn topic(&self) -> &str {
+        &self.state.claim.topic
+    }
+}
 
 impl Claims {
     /// Checks whether the cluster would make these changes.
@@ -53,35 +67,66 @@ impl Claims {
             if changes.is_empty() {
                 return Ok(());
             }
-            let (topic, permit) =
-                (&state.claim.topic, || StatePermit(self.store.clone(), vec![Arc::clone(state)]));
-            let request = requests::alter(topic, changes);
-            if Mutant::StaleConfigs.is_active() {
-                return result(self.cluster.without_permit().swap_settings(topic, &request).await?.1);
-            }
-            let _change = self.changes.begin().await;
-            let (replaced, response) =
-                self.cluster.with_permit(permit()).swap_settings(topic, &request).await?;
-            result(response)?;
-            let Err(error) = permit().check().await else { return Ok(()) };
-            // The checks of a sealed copy may have missed the change.
-            let now = self.store.state(topic)?;
-            if now.stage == Stage::Sealed {
-                self.store.advance(&now.then(Stage::Copy)).await?;
-            }
-            if let Some(replaced) =
-                replaced.filter(|_| self.store.state(topic).is_ok_and(|now| now.stage.ends().is_some()))
-            {
-                let mut present = self.real_configs(topic).await?;
-                if present == replaced {
-                    sleep(SPREAD).await;
-                    present = self.real_configs(topic).await?;
-                }
-                let repairs = repairs(changes, [known, &replaced, &present], &self.store.state(topic)?.stage);
-                self.repair(topic, repairs, &present).await?;
-            }
-            Err(error.into())
+            self.alter_all(&[Alteration { state, known, changes: changes.to_vec() }]).await
         })
+    }
+
+    /// Does the same for several copies with one request. Fails unless all have changed.
+    pub(super) async fn alter_all(&self, all: &[Alteration<'_>]) -> Result<(), Denied> {
+        let resources = all.iter().flat_map(|one| requests::alter(one.topic(), &one.changes).resources);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+        if Mutant::StaleConfigs.is_active() {
+            return result(self.cluster.without_permit().swap_all_settings(&request).await?.1);
+        }
+        let _change = self.changes.begin().await;
+        let (mut replaced, response) =
+            self.cluster.with_permit(self.permit(all)).swap_all_settings(&request).await?;
+        let mut verdicts = BTreeMap::from_iter(
+            response
+                .responses
+                .into_iter()
+                .map(|one| (one.resource_name.to_string(), judge((one.error_code, one.error_message)))),
+        );
+        let mut checks: Vec<BoxFuture<'_, _>> = Vec::new();
+        for one in all {
+            let verdict = verdicts.remove(one.topic()).ok_or_else(incomplete).flatten();
+            let replaced = replaced.remove(one.topic()).and_then(Result::ok);
+            checks.push(Box::pin(async move {
+                verdict?;
+                self.take_back_if_late(one, replaced).await
+            }));
+        }
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn take_back_if_late(
+        &self,
+        made: &Alteration<'_>,
+        replaced: Option<TopicSettings>,
+    ) -> Result<(), Denied> {
+        let Err(error) = self.permit(std::slice::from_ref(made)).check().await else { return Ok(()) };
+        // The checks of a sealed copy may have missed the change.
+        let (topic, now) = (made.topic(), self.store.state(made.topic())?);
+        if now.stage == Stage::Sealed {
+            self.store.advance(&now.then(Stage::Copy)).await?;
+        }
+        if let Some(replaced) =
+            replaced.filter(|_| self.store.state(topic).is_ok_and(|now| now.stage.ends().is_some()))
+        {
+            let mut present = self.real_configs(topic).await?;
+            if present == replaced {
+                sleep(SPREAD).await;
+                present = self.real_configs(topic).await?;
+            }
+            let repairs =
+                repairs(&made.changes, [made.known, &replaced, &present], &self.store.state(topic)?.stage);
+            self.repair(topic, repairs, &present).await?;
+        }
+        Err(error.into())
+    }
+
+    fn permit(&self, all: &[Alteration<'_>]) -> StatePermit {
+        StatePermit(self.store.clone(), all.iter().map(|one| Arc::clone(one.state)).collect())
     }
 
     /// Changes a topic with the configs `present`, and gives way if the operator has changed one just before.

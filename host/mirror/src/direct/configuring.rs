@@ -17,7 +17,7 @@ use super::records::{CopyState, Fillers, HeldConfigs};
 use crate::configs::Change;
 use crate::lock;
 use crate::requests::Denied;
-pub(crate) use steps::{Cause, UnappliedChange};
+pub(crate) use steps::{Cause, UnappliedChange, first_step};
 use steps::{Steps, detour, is_shown};
 
 /// The time in which a broker reports a change, and the time that suffices if there is reason not to expect it.

@@ -178,12 +178,28 @@ impl Promoter {
         topics: &[&str],
         mandate: &Mandate,
     ) -> Result<Result<Sealed, NotPromoted>, ClusterError> {
+        self.seal_copies(topics, mandate, false).await
+    }
+
+    /// Does the same. Copies that have passed [`PromotionOptions::only_check`] are checked only once they are sealed.
+    ///
+    /// # Errors
+    /// As [`Self::seal`].
+    #[doc(hidden)]
+    pub async fn seal_copies(
+        &self,
+        topics: &[&str],
+        mandate: &Mandate,
+        have_passed: bool,
+    ) -> Result<Result<Sealed, NotPromoted>, ClusterError> {
         let options = PromotionOptions { ignores_report: true, ..PromotionOptions::default() };
         let mut run = Run::new(&self.claims, &options);
         run.find(topics).await?;
         mandate.check().await?;
-        run.check().await;
-        run.check_configs().await;
+        if !have_passed {
+            run.check().await;
+            run.check_configs().await;
+        }
         if run.results.is_empty() {
             run.seal().await;
             run.find_ends().await;
@@ -263,9 +279,8 @@ impl<'a> Run<'a> {
     }
 
     async fn find(&mut self, topics: &[&str]) -> Result<(), ClusterError> {
-        let mut copies = self.claims.states(topics).await?;
         let names: Vec<String> = topics.iter().map(ToString::to_string).collect();
-        let listed = self.claims.cluster.topics(Topics::Named(&names)).await?;
+        let (mut copies, listed) = tokio::try_join!(biased; self.claims.states(topics), self.claims.cluster.topics(Topics::Named(&names)))?;
         let listed: BTreeMap<&str, usize> =
             listed.iter().map(|one| (&*one.name, one.partitions.len())).collect();
         for name in names.into_iter().collect::<BTreeSet<_>>() {
@@ -344,7 +359,9 @@ impl<'a> Run<'a> {
     }
 
     async fn complete(&mut self) {
-        self.restore_configs(false).await;
+        if !self.restore_together().await {
+            self.restore_configs(false).await;
+        }
         self.remove_protection().await;
         // A mirror may have changed a held config once more.
         self.restore_configs(true).await;

@@ -207,7 +207,11 @@ impl Store {
                 Queued { key, value, done }
             }));
             // The request may contain the records of others, so it must outlive this call.
-            tokio::spawn(self.clone().flush());
+            let (gathering, gathered) = oneshot::channel();
+            tokio::spawn(self.clone().flush(gathered));
+            // The other writes of this task join the request, instead of waiting for its round trips.
+            tokio::task::yield_now().await;
+            drop(gathering);
             for result in results {
                 result.await.map_err(|_| unavailable("the mirror has ended".to_owned()))??;
             }
@@ -215,7 +219,8 @@ impl Store {
         })
     }
 
-    async fn flush(self) {
+    async fn flush(self, gathered: oneshot::Receiver<()>) {
+        _ = gathered.await;
         let _turn = self.0.writing.lock().await;
         let mut queued = std::mem::take(&mut *lock(&self.0.queue));
         if queued.is_empty() {

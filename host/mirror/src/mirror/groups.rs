@@ -52,6 +52,7 @@ struct Groups {
     patterns: Patterns,
     source: Cluster,
     target: Cluster,
+    writers: Vec<Cluster>,
     memories: BTreeMap<String, GroupSyncState>,
     retention: Retention,
     /// The patterns that no round has matched.
@@ -114,7 +115,8 @@ impl OffsetSync {
         confirm::confirm(&self.groups.source, &mut decisions, || Copies::of_board(registry)).await;
         let change =
             OptionFuture::from(self.context.admin.direct().map(|direct| direct.claims.changes.begin())).await;
-        write::write(&self.groups.target, &mut decisions, &mut self.groups.memories).await;
+        let Groups { target, writers, memories, .. } = &mut self.groups;
+        write::write(target, writers, &mut decisions, memories).await;
         drop(change);
         let (items, statuses) = self.groups.results(&self.source, gap, decisions, config.once);
         let unknown = items.iter().find(|item| item.state == State::Unknown);
@@ -166,6 +168,7 @@ impl Groups {
             patterns: Patterns::new(&config.groups),
             source: client(source.config()),
             target: client(target.config()).with_permit_of(&target),
+            writers: Vec::new(),
             memories: BTreeMap::new(),
             retention: Retention::default(),
             never_matched: None,

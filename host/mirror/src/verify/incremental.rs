@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{ClusterError, Partition};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
@@ -27,6 +27,7 @@ pub struct Incremental {
     verifier: Verifier,
     by_records: Option<Arc<ByRecords>>,
     permits: BTreeMap<String, Permits>,
+    promoted: BTreeMap<Partition, i64>,
 }
 
 impl Incremental {
@@ -35,7 +36,14 @@ impl Incremental {
     /// # Errors
     /// As [`Verifier::new`].
     pub fn new(options: Options) -> Result<Self, VerifyError> {
-        Ok(Self { verifier: Verifier::new(options)?, by_records: None, permits: BTreeMap::new() })
+        let (by_records, permits, promoted) = Default::default();
+        Ok(Self { verifier: Verifier::new(options)?, by_records, permits, promoted })
+    }
+
+    /// Compares only the records below the ends at which these copies were promoted, as far as the target still has them.
+    #[doc(hidden)]
+    pub fn set_promoted(&mut self, ends: BTreeMap<Partition, i64>) {
+        self.promoted = ends;
     }
 
     /// Returns a handle for the [progress](Verifier::progress) of all calls together.
@@ -54,10 +62,12 @@ impl Incremental {
         Box::pin(async move {
             let Some(target) = self.verifier.shared.target.clone() else { return Ok(Vec::new()) };
             let by_records = self.learn(from.keys()).await?;
-            let work = from.into_iter().map(|(partition, from)| {
+            let known = self.statuses(&target, from.keys().collect()).await;
+            let work = from.into_iter().zip(known).map(|((partition, from), known)| {
                 let (shared, target, by_records) =
                     (Arc::clone(&self.verifier.shared), target.clone(), by_records.clone());
                 let permits = self.permits.get(&partition.topic).cloned().unwrap_or_default();
+                let promoted_at = self.promoted.get(&partition).copied();
                 (partition.clone(), async move {
                     // With an offset, only the records of a direct copy are compared.
                     let from = from.or(shared.options.from_offset).or(Some(0));
@@ -66,8 +76,10 @@ impl Incremental {
                         Some(by_records) => pair.among(by_records),
                         None => pair,
                     };
-                    // The target is asked first, because it follows the source.
                     let stood = async {
+                        if let Some(known) = known {
+                            return Ok(known);
+                        }
                         let target = LogStatus::of(&pair, Side::Target).await?;
                         Ok::<_, ClusterError>(Both {
                             source: LogStatus::of(&pair, Side::Source).await?,
@@ -79,7 +91,7 @@ impl Incremental {
                             partition::compare(
                                 &shared,
                                 &pair,
-                                Job { partition, stood, permits, saved: None, from },
+                                Job { partition, stood, permits, saved: None, from, promoted_at },
                             )
                             .await
                         }
@@ -98,6 +110,16 @@ impl Incremental {
             }
             Ok(reports)
         })
+    }
+
+    /// Requests the bounds of all partitions together. The target is always asked first, because it follows the source.
+    async fn statuses(&self, target: &Cluster, partitions: Vec<&Partition>) -> Vec<Option<Both<LogStatus>>> {
+        let shared = &self.verifier.shared;
+        let copies = Vec::from_iter(partitions.iter().map(|one| shared.options.rename.target(one)));
+        let at_target = LogStatus::of_many(target, copies.iter().collect()).await;
+        let at_source = LogStatus::of_many(&shared.source, partitions.clone()).await;
+        let both = |(one, copy)| Some(Both { source: *at_source.get(one)?, target: *at_target.get(copy)? });
+        partitions.into_iter().zip(&copies).map(both).collect()
     }
 
     /// Requests the facts about topics that are new.

@@ -4,10 +4,13 @@
 //! responses may be valid at different moments. Code that combines responses must send the requests in a suitable
 //! order, or repeat them, to find only actual differences between the logs.
 
+use std::collections::HashMap;
 use std::future::Future;
 
 use uuid::Uuid;
-use verbatim_client::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
+use verbatim_client::cluster::{
+    At, Cluster, ClusterError, ListedOffset, Partition, PartitionInfo, Producer, Topics,
+};
 use verbatim_client::exact_producer::EpochEnd;
 use verbatim_protocol::tag::EpochEntry;
 
@@ -16,6 +19,7 @@ use super::head::Head;
 use super::report::{Both, Bounds, Difference, Range};
 use crate::direct::records::Fillers;
 use crate::identity::Side;
+use crate::leaders::Leaders;
 use crate::mutant::Mutant;
 
 /// The reason why reading a log stopped.
@@ -88,6 +92,25 @@ impl LogStatus {
     pub(super) async fn of<L: Logs>(logs: &L, side: Side) -> Result<Self, ClusterError> {
         let PartitionInfo { topic_id, leader_epoch, .. } = logs.leader(side).await?;
         Ok(Self { topic_id, leader_epoch, bounds: bounds(logs, side).await? })
+    }
+
+    /// Does the same for many partitions of a cluster, as far as their leaders answer at once.
+    pub(super) async fn of_many(cluster: &Cluster, partitions: Vec<&Partition>) -> HashMap<Partition, Self> {
+        let mut names = Vec::from_iter(partitions.iter().map(|one| one.topic.clone()));
+        names.dedup();
+        if cluster.topics(Topics::Named(&names)).await.is_err() {
+            return HashMap::new();
+        }
+        let leaders = Leaders::of(cluster, partitions).await;
+        let (starts, ends, stable) =
+            (leaders.starts().await, leaders.ends(false).await, leaders.ends(true).await);
+        let ends = if Mutant::FalseTransaction.is_active() { leaders.ends(false).await } else { ends };
+        let all = leaders.partitions().filter_map(|&(of, PartitionInfo { topic_id, leader_epoch, .. })| {
+            let (start, end) = (*starts.get(of)?, *ends.get(of)?);
+            let bounds = Bounds { start, end, last_stable_offset: end.min(*stable.get(of)?) };
+            Some((of.clone(), Self { topic_id, leader_epoch, bounds }))
+        });
+        all.collect()
     }
 }
 

@@ -35,11 +35,14 @@ pub(super) struct Job {
     pub(super) saved: Option<Saved>,
     /// The first offset to compare, instead of that in the options. Of a direct copy, only the records are compared then.
     pub(super) from: Option<i64>,
+    /// The end at which a copy was promoted. Its clients may have appended and deleted records since.
+    pub(super) promoted_at: Option<i64>,
 }
 
 impl Job {
     fn span(&self, bounds: Both<Bounds>, options: &Options) -> Result<Span, String> {
-        Span::of(bounds, (self.from.or(options.from_offset), options.to_offset))
+        let from = self.from.or(options.from_offset).max(self.promoted_at.map(|_| bounds.target.start));
+        Span::of(bounds, (from, self.promoted_at.or(options.to_offset)))
     }
 
     fn bounds(&self) -> Both<Bounds> {

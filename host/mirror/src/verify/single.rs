@@ -55,7 +55,7 @@ pub(crate) async fn compare_partition(
     Ok(partition::compare(
         &shared,
         &pair,
-        Job { partition: partition.clone(), stood, permits, saved: None, from: Some(0) },
+        Job { partition: partition.clone(), stood, permits, saved: None, from: Some(0), promoted_at: None },
     )
     .await)
 }

@@ -241,6 +241,22 @@ impl<'a, R: Relay> Requests<'a, R> {
         }
     }
 
+    /// Waits while the client is silent. Returns `None` once [`Self::next`] has something to report.
+    pub async fn while_silent<T>(&mut self, wait: impl Future<Output = T>) -> Option<T> {
+        let Frames { reader, ahead, stopped, .. } = &mut *self.frames;
+        if !ahead.is_empty() {
+            return None;
+        }
+        let mut room = ahead.limit(BUFFER_BYTES);
+        tokio::select! {
+            biased;
+            done = wait => return Some(done),
+            _ = stopped.wait_for(|stop| *stop) => {}
+            _ = reader.read_buf(&mut room) => {}
+        }
+        None
+    }
+
     /// Returns true once [`Self::unless_closed`] has seen the end. Further requests may lie before it.
     pub fn has_closed(&self) -> bool {
         self.has_closed

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
+pub use super::walk::scan::{Scan, Scanned};
 use super::walk::{Places, places};
 use super::{
     Limits, Message, REQUEST_HEADER, RESPONSE_HEADER, ShapeError, consumer_groups as groups, transactions,
@@ -48,6 +49,10 @@ impl Shapes {
             walk(RESPONSE_HEADER, (version >= self.response.flexible_from).into(), &frame, Limits::RESPONSE)?;
         Fields { frame: frame.into(), body: header.bytes, message: self.response, version }
             .checked(Limits::RESPONSE)
+    }
+
+    pub fn scan_response(self, version: i16) -> Scan {
+        Scan::of_response(self.response, version)
     }
 }
 

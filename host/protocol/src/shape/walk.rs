@@ -1,5 +1,7 @@
 //! Checks a message against its shape. Allocates memory only for errors.
 
+pub(super) mod scan;
+
 use std::ops::Range;
 
 use super::{Field, Kind, Limits, Message, Problem, ShapeError};
@@ -90,6 +92,12 @@ impl Fault {
     }
 }
 
+impl From<Fault> for ShapeError {
+    fn from(fault: Fault) -> Self {
+        Self { field: fault.path, offset: fault.offset, problem: fault.problem }
+    }
+}
+
 impl<'a> Walker<'a> {
     fn new(message: Message, version: i16, body: &'a [u8]) -> Self {
         let (flexible, total) = (version >= message.flexible_from, body.len());
@@ -108,10 +116,8 @@ impl<'a> Walker<'a> {
     }
 
     fn run(mut self, message: Message) -> Result<Self, ShapeError> {
-        match self.fields(message.fields) {
-            Ok(()) => Ok(self),
-            Err(fault) => Err(ShapeError { field: fault.path, offset: fault.offset, problem: fault.problem }),
-        }
+        self.fields(message.fields)?;
+        Ok(self)
     }
 
     fn at(&self) -> usize {
@@ -125,18 +131,23 @@ impl<'a> Walker<'a> {
     fn fields(&mut self, fields: &'static [Field]) -> Result<(), Fault> {
         let version = self.version;
         for field in fields.iter().filter(|field| field.tag.is_none() && field.exists(version)) {
-            let start = self.at();
-            self.value(field.kind, version >= field.nullable_from)
-                .map_err(|fault| fault.inside(field.name))?;
-            let place = start..self.at();
-            if self.wanted.contains(&field.name) {
-                self.places.push((field.name, place.clone()));
-            }
+            let place = self.named(field.name, field.kind, version >= field.nullable_from)?;
             if let Some(hosts) = self.hosts.as_mut().filter(|_| field.name == "host") {
                 hosts.fields.push(place);
             }
         }
         if self.flexible { self.tags(fields) } else { Ok(()) }
+    }
+
+    /// Checks a field, and returns its position.
+    #[inline]
+    fn named(&mut self, name: &'static str, kind: Kind, nullable: bool) -> Result<Range<usize>, Fault> {
+        let start = self.at();
+        self.value(kind, nullable).map_err(|fault| fault.inside(name))?;
+        if self.wanted.contains(&name) {
+            self.places.push((name, start..self.at()));
+        }
+        Ok(start..self.at())
     }
 
     fn value(&mut self, kind: Kind, nullable: bool) -> Result<(), Fault> {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use verbatim_client::cluster::Partition;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use super::Scope;
-use crate::groups::CONSUMER;
 use crate::handover::Handover;
 use crate::named;
 use crate::producer_ids::{ERA_MAX, at_client, is_carried};
@@ -14,6 +14,8 @@ use crate::report::{Client, LEVEL, Report};
 use crate::route::{Route, Stage};
 use crate::survey::{FoundGroup, Survey, Transaction};
 
+/// The age from which on the plan mentions an open transaction. It is only a hint, because it compares two clocks.
+const LONG_MS: u64 = 5_000;
 /// The time after its last record for which a producer that bypasses the gateways is waited for, and for which it is listed.
 const ACTIVE_MS: u64 = 10_000;
 const LISTED_MS: u64 = 3_600_000;
@@ -29,7 +31,11 @@ pub struct Findings {
     pub waits: Vec<String>,
     /// What the operator should know, although it prevents nothing.
     pub notes: Vec<String>,
-    pub(super) shortest_session: Option<Duration>,
+    /// The predicted pause of writes.
+    pub pause: Option<Duration>,
+    /// The first offsets of the open transactions that the cut-over does not wait for by itself.
+    pub foreign_transactions: BTreeSet<(Partition, i64)>,
+    shortest_session: Option<Duration>,
 }
 
 /// Judges a migration of which an earlier run has moved the topics or the clients.
@@ -45,11 +51,11 @@ pub(super) fn of_earlier_run(route: &Route, scope: &Scope, target: &str) -> Find
 }
 
 pub(super) fn of_clients(survey: &Survey, last: &Handover, scope: &Scope) -> Findings {
-    let mut found = Findings::default();
+    let mut found = Findings { foreign_transactions: survey.foreign_transactions(), ..Findings::default() };
     found.add_selection(survey, scope);
     found.add_producers(survey, last);
-    survey.groups.iter().for_each(|group| found.add_group(group));
-    found.waits.extend(rebalances(&survey.groups));
+    found.add_long_transactions(survey);
+    found.add_groups(&survey.groups);
     let members = survey.groups.iter().flat_map(|found| &found.group.members);
     found.shortest_session = members
         .filter_map(|member| member.classic.as_ref()?.session_ms.try_into().ok())
@@ -65,10 +71,7 @@ pub(super) fn open_transactions(transactions: &BTreeMap<String, Transaction>) ->
 
 pub(super) fn rebalances(groups: &[FoundGroup]) -> Option<String> {
     let unstable = named(
-        groups
-            .iter()
-            .filter(|found| found.protocol_type == CONSUMER && !found.is_stable)
-            .map(|found| &found.group.id),
+        groups.iter().filter(|found| found.is_movable() && !found.is_stable).map(|found| &found.group.id),
     )?;
     Some(format!("the group {unstable} is rebalancing"))
 }
@@ -79,6 +82,11 @@ pub(super) fn is_left(ours: &Route, theirs: &Route) -> bool {
 }
 
 impl Findings {
+    /// Returns the longest hold that the clients survive. A member's last heartbeat may be a third of its session ago.
+    pub(super) fn hold(&self, accepted: Duration) -> Duration {
+        self.shortest_session.map_or(accepted, |session| accepted.min(session / 5 * 3))
+    }
+
     fn add_selection(&mut self, survey: &Survey, scope: &Scope) {
         let excluded =
             scope.excluded.select(survey.idle_topics.iter().map(|name| (name.as_str(), false))).topics;
@@ -116,15 +124,29 @@ impl Findings {
         }
     }
 
-    fn add_group(&mut self, FoundGroup { group, protocol_type, bypassing, .. }: &FoundGroup) {
-        let id = &group.id;
-        if protocol_type != CONSUMER {
-            self.problems.push(format!(
+    fn add_long_transactions(&mut self, survey: &Survey) {
+        let is_long =
+            |found: &Transaction| found.is_open() && survey.at_ms.abs_diff(found.start_ms) > LONG_MS;
+        let long = named(survey.transactions.iter().filter(|(_, found)| is_long(found)).map(|(id, _)| id));
+        self.notes.extend(long.map(|ids| format!(
+            "the transactional id {ids} has a long transaction; the cut-over will wait for its end, while other clients go on"
+        )));
+    }
+
+    pub(super) fn add_groups(&mut self, groups: &[FoundGroup]) {
+        groups.iter().for_each(|group| self.add_group(group));
+        self.waits.extend(rebalances(groups));
+    }
+
+    fn add_group(&mut self, found: &FoundGroup) {
+        let (FoundGroup { group, protocol_type, bypassing, .. }, id) = (found, &found.group.id);
+        if !found.is_movable() {
+            self.waits.push(format!(
                 "the {protocol_type} group {id} cannot move while it runs; stop its members for the cut-over"
             ));
         } else if group.protocol.is_none() && group.members.iter().any(|member| member.classic.is_some()) {
-            self.problems.push(format!(
-                "the group {id} has members of both group protocols; complete its upgrade first"
+            self.waits.push(format!(
+                "the group {id} has members of both group protocols; complete its upgrade before the cut-over"
             ));
         }
         if let Some(members) = named(bypassing) {
@@ -165,5 +187,32 @@ impl Findings {
         } else if ours.era.max(theirs.era) >= ERA_MAX {
             self.problems.push(format!("gateways can switch {ERA_MAX} times; migrate without --live"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handover::{Group, Identity};
+
+    #[test]
+    fn immovable_groups_and_long_transactions_do_not_prevent_the_copy() {
+        let mut found = Findings::default();
+        for kind in ["share", "streams", "connect", "sr"] {
+            let group = Group { id: kind.to_uppercase(), ..Group::default() };
+            found.add_group(&FoundGroup { group, protocol_type: kind.to_owned(), ..FoundGroup::default() });
+        }
+        let transactions = [("sink", 0), ("shop", 59_000)].map(|(id, start_ms)| {
+            let (producer, state) = (Identity { id: 0, epoch: 0 }, "Ongoing".to_owned());
+            (id.to_owned(), Transaction { producer, timeout_ms: 0, start_ms, state, partitions: Vec::new() })
+        });
+        found.add_long_transactions(&Survey {
+            at_ms: 60_000,
+            transactions: transactions.into(),
+            ..Survey::default()
+        });
+        assert!(found.problems.is_empty());
+        assert!(matches!(&*found.waits, [one, other] if one.contains("SHARE") && other.contains("STREAMS")));
+        assert!(matches!(&*found.notes, [one] if one.contains("id sink has")));
     }
 }

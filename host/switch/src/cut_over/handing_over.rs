@@ -1,23 +1,22 @@
 //! Gives the target everything that the gateways and their clients need there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
-use futures_util::future::try_join_all;
+use bytes::Bytes;
 use tokio::time::Instant;
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Topics;
-use verbatim_protocol::messages::{InitProducerIdRequest, TransactionalId};
 
 use super::{CutOver, Scope, findings, next_handover};
 use crate::era::{ERAS, Era};
 use crate::gate::only_while;
-use crate::handover::Identity;
+use crate::handover::Handover;
 use crate::lock;
-use crate::route::Arrival;
+use crate::route::{Arrival, Route};
 use crate::standby::{difference, with_origin};
-use crate::store::{PREFIX, REGISTRATIONS, number_after};
+use crate::store::{Content, REGISTRATIONS};
 use crate::survey::Survey;
 use crate::usage::USED;
 
@@ -33,31 +32,25 @@ impl CutOver {
 
     async fn write_handover(&self, scope: &Scope) -> anyhow::Result<()> {
         let (Self { source, target, .. }, route) = (self, self.own_route().await?);
-        let last = Era::of(source, &route)?;
-        let survey = Survey::read(&last, scope).await?;
+        let (last, ids) = (Era::of(source, &route)?, self.active_ids(&route));
+        let names = Vec::from_iter(scope.topics.iter().cloned());
+        let copies = async { target.with_address(target.cluster.topics(Topics::Named(&names)).await) };
+        let (mut survey, copies, ()) =
+            tokio::try_join!(Survey::read(&last, scope, &ids), copies, self.copy_records())?;
+        ensure!(copies.len() == names.len(), "{} does not list all copies", target.address());
+        let idle = self.omit_idle(&mut survey)?;
         let found = findings::of_clients(&survey, &last.handover, scope);
         let obstacles =
             [found.problems, found.waits, Vec::from_iter(findings::open_transactions(&survey.transactions))]
                 .concat();
         ensure!(obstacles.is_empty(), obstacles.join("; "));
 
-        let names = Vec::from_iter(scope.topics.iter().cloned());
-        let copies = target.with_address(target.cluster.topics(Topics::Named(&names)).await)?;
-        ensure!(copies.len() == names.len(), "{} does not list all copies", target.address());
-        let (adopted, ()) = tokio::try_join!(self.adopt(&survey), self.copy_records())?;
-        let topic_ids = copies.into_iter().map(|topic| (topic.name, topic.id.as_u128())).collect();
-        let era = route.era.max(target.route()?.era).saturating_add(1);
+        self.adopt(&survey.transactions).await?;
+        let era = self.next_era(&route)?;
         let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
-        let next =
-            next_handover::build(&last.handover, &survey, &adopted, &topic_ids, &lock(&self.progress).ends);
-        let mut entries = next.entries(&prefix)?;
-        let outdated = target
-            .store
-            .under(ERAS)
-            .into_keys()
-            .filter(|key| number_after(ERAS, key) < Some(route.era.into()));
-        entries.extend(outdated.map(|key| (key, None)));
-        target.store.write(&entries).await?;
+        let transactors = next_handover::transactors(&last, &survey, &lock(&self.adoption).adopted);
+        let rest = next_handover::build(&last.handover, &survey, &copies, &lock(&self.progress).ends);
+        target.store.write(&Handover { transactors, idle: Some(idle), ..rest }.entries(&prefix)?).await?;
 
         let addresses = self.reports(&route)?.into_iter().flat_map(|report| report.bootstrap).collect();
         let arrival = Arrival { source: source.id().await?.clone(), addresses, handover: prefix };
@@ -66,43 +59,43 @@ impl CutOver {
         Ok(())
     }
 
-    /// Gives each transactional id a producer at the target. Any instance that starts there later fences it.
-    async fn adopt(&self, survey: &Survey) -> anyhow::Result<BTreeMap<String, Identity>> {
-        let (target, mut asked) = (&self.target, Vec::new());
-        for (node, names) in
-            target.by_coordinator(&Vec::from_iter(survey.transactions.keys().cloned())).await?
-        {
-            asked.extend(names.into_iter().map(|name| async move {
-                let request = InitProducerIdRequest::default()
-                    .with_transactional_id(Some(TransactionalId(name.clone().into())))
-                    .with_transaction_timeout_ms(
-                        survey.transactions.get(&name).map_or(0, |found| found.timeout_ms),
-                    );
-                let response = target.with_address(
-                    target
-                        .cluster
-                        .call_broker(node, "InitProducerId", 0, &request, |response| response.error_code)
-                        .await,
-                )?;
-                target.accepted(response.error_code, "transactional id", &name)?;
-                anyhow::Ok((name, Identity { id: response.producer_id.0, epoch: response.producer_epoch }))
-            }));
-        }
-        Ok(try_join_all(asked).await?.into_iter().collect())
+    /// Removes the producers that were handed over before the hold, and returns the beginning of their keys.
+    fn omit_idle(&self, survey: &mut Survey) -> anyhow::Result<String> {
+        let adoption = lock(&self.adoption);
+        let idle = adoption.idle.as_ref().context("the transactional ids have not been handed over")?;
+        let active = BTreeSet::from_iter(survey.transactions.values().map(|found| found.producer.id));
+        survey.producers.retain(|(_, one)| active.contains(&one.id) || !idle.producers.contains(&one.id));
+        Ok(idle.prefix.clone())
     }
 
-    /// Makes the target's rules, ports and uses equal to the source's.
+    pub(super) fn next_era(&self, route: &Route) -> anyhow::Result<u16> {
+        Ok(route.era.max(self.target.route()?.era).saturating_add(1))
+    }
+
+    /// Makes the target's rules, ports and uses equal to the source's. Later calls only add the uses since the last one.
     pub(super) async fn copy_records(&self) -> anyhow::Result<()> {
+        let copied = lock(&self.progress).copied;
         self.target.store.sync().await?;
-        let theirs = self.target.store.under("");
+        let theirs = shared_records(&self.target.store.content(), if copied == 0 { 0 } else { i64::MAX });
         // In this order, the changes are based on a target that no gateway serves.
         self.own_route().await?;
-        let [ours, theirs] = [self.source.store.under(""), theirs].map(|mut all| {
-            all.retain(|key, _| {
-                key.starts_with(USED) || !key.starts_with(PREFIX) && !key.starts_with(REGISTRATIONS)
-            });
-            all
-        });
-        self.target.store.write(&with_origin(self.source.id().await?, difference(theirs, ours))).await
+        let (ours, end) = {
+            let content = self.source.store.content();
+            (shared_records(&content, copied), content.end())
+        };
+        self.target.store.write(&with_origin(self.source.id().await?, difference(theirs, ours))).await?;
+        lock(&self.progress).copied = end;
+        Ok(())
     }
+}
+
+/// Returns the rules and ports, and the uses from an offset on.
+fn shared_records(content: &Content, from: i64) -> BTreeMap<String, Bytes> {
+    let settings = content.settings().filter(|(key, _)| !key.starts_with(REGISTRATIONS));
+    let uses =
+        (from < content.end()).then(|| content.under(USED).filter(|(_, record)| record.offset >= from));
+    settings
+        .chain(uses.into_iter().flatten())
+        .map(|(key, record)| (key.clone(), record.value.clone()))
+        .collect()
 }

@@ -1,9 +1,11 @@
 //! Stops the clients between their transactions and rebalances.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::Partition;
 
 use super::{CutOver, Scope, findings};
 use crate::era::Era;
@@ -16,18 +18,26 @@ const SLOW: Duration = Duration::from_millis(500);
 
 impl CutOver {
     /// Ends when no client can change the source. The caller ends it at the limit of [`Self::hold_time`].
-    pub fn hold<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
+    ///
+    /// `ends` has the last stable offset that each selected partition had just before.
+    pub fn hold<'a>(
+        &'a self,
+        scope: &'a Scope,
+        ends: BTreeMap<Partition, i64>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
-            let era = Era::of(&self.source, &self.source.route()?)?;
-            lock(&self.progress).held = Some(Instant::now());
-            self.advance(Stage::Draining).await?;
-            let mut since = Instant::now();
+            let route = self.source.route()?;
+            let (era, mut since) = (Era::of(&self.source, &route)?, Instant::now());
+            lock(&self.progress).ends = ends;
+            lock(&self.progress).held = Some(since);
+            self.advance(if self.active_ids(&route).is_empty() { Stage::Holding } else { Stage::Draining })
+                .await?;
             loop {
                 sleep(INTERVAL).await;
                 let route = self.own_route().await?;
                 let busy = self.busy(&route)?;
-                let unrest =
-                    if busy.is_none() || since.elapsed() > SLOW { unrest(&era, scope).await } else { None };
+                let is_due = busy.is_none() || since.elapsed() > SLOW;
+                let unrest = if is_due { unrest(&era, scope, &self.active_ids(&route)).await } else { None };
                 self.set_waits_for(
                     [busy.clone(), unrest.clone()]
                         .into_iter()
@@ -47,7 +57,7 @@ impl CutOver {
         })
     }
 
-    fn busy(&self, route: &Route) -> anyhow::Result<Option<String>> {
+    pub(super) fn busy(&self, route: &Route) -> anyhow::Result<Option<String>> {
         let (following, silent): (Vec<_>, Vec<_>) =
             self.reports(route)?.into_iter().partition(|report| report.step == route.step);
         let silent = named(silent.iter().map(|report| &report.address))
@@ -58,8 +68,8 @@ impl CutOver {
     }
 }
 
-async fn unrest(era: &Era, scope: &Scope) -> Option<String> {
-    match tokio::try_join!(era.site.used_transactions(), survey::groups(era, &scope.readers)) {
+async fn unrest(era: &Era, scope: &Scope, transactional_ids: &[String]) -> Option<String> {
+    match tokio::try_join!(era.site.transactions(transactional_ids), survey::groups(era, &scope.readers)) {
         Ok((transactions, (groups, _))) => {
             findings::open_transactions(&transactions).or_else(|| findings::rebalances(&groups))
         }

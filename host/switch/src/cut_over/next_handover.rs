@@ -1,10 +1,11 @@
-//! Derives the next handover from the last one and from the source at the hold. Makes no request.
+//! Derives the next handover from the last one and from the source. Makes no request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use verbatim_client::cluster::Partition;
+use verbatim_client::cluster::{Partition, Producer, TopicInfo};
 
-use crate::handover::{Group, Handover, Identity, NextSequence, Transactor};
+use crate::era::Era;
+use crate::handover::{Group, Handover, Identity, Leader, NextSequence, Sequences, Transactor};
 use crate::producer_ids::{at_client, is_carried};
 use crate::survey::{FoundGroup, Survey};
 use crate::usage::MINUTE_MS;
@@ -12,41 +13,74 @@ use crate::usage::MINUTE_MS;
 /// The time after a switch in which a further one still recognizes the retry of a batch from before the first.
 const RETRIED_MS: i64 = 60 * MINUTE_MS;
 
-/// Builds it for a target with these identities of transactional ids, and these ids of the copies. `ends` is from before the hold.
+/// Builds it for a target with these copies, without the transactional ids. `ends` is from before the hold.
 pub(super) fn build(
     last: &Handover,
     source: &Survey,
-    adopted: &BTreeMap<String, Identity>,
-    topic_ids: &BTreeMap<String, u128>,
+    copies: &[TopicInfo],
     ends: &BTreeMap<Partition, i64>,
 ) -> Handover {
+    let new_ids = BTreeMap::from_iter(copies.iter().map(|copy| (&copy.name, copy.id.as_u128())));
     let topic_ids = source.topics.iter().filter_map(|topic| {
-        let (old, new) = (topic.id.as_u128(), *topic_ids.get(&topic.name)?);
+        let (old, new) = (topic.id.as_u128(), *new_ids.get(&topic.name)?);
         Some((new, last.topic_ids.get(&old).copied().unwrap_or(if old == 0 { new } else { old })))
     });
-    let transactors = source.transactions.iter().filter_map(|(name, found)| {
-        // A client keeps its identity until the coordinator raises the epoch.
-        let same = last.transactors.get(name).filter(|known| known.at_cluster == found.producer);
-        let raised = last.transactors.get(name).filter(|known| known.at_cluster == found.producer.before());
-        let learned = Identity { id: at_client(found.producer.id, source.era)?, ..found.producer };
-        let transactor = Transactor {
-            at_client: same.map_or(learned, |known| known.at_client),
-            at_cluster: *adopted.get(name)?,
-            has_committed: found.has_committed().or(same.and_then(|known| known.has_committed)),
-            carried: same.map_or(raised.map(|known| known.at_client), |known| known.carried),
-        };
-        Some((name.clone(), transactor))
-    });
-    let mut next = Handover {
+    let leaders = |copy: &TopicInfo| {
+        let each = copy.partitions.iter().map(|one| Leader { id: one.leader, epoch: one.leader_epoch });
+        (copy.name.clone(), each.collect())
+    };
+    Handover {
         at_ms: source.at_ms,
         topic_ids: topic_ids.filter(|(new, _)| *new != 0).collect(),
-        sequences: last.sequences.clone(),
-        transactors: transactors.collect(),
+        sequences: idempotent_sequences(last, source),
+        leaders: copies.iter().map(leaders).collect(),
         groups: source.groups.iter().map(|found| with_ends(found, ends)).collect(),
         stayed: source.unselected.clone(),
-    };
-    add_sequences(&mut next, last, source);
-    next
+        ..Handover::default()
+    }
+}
+
+/// Returns the producers of the transactional ids in a survey, which have these identities at the target.
+pub(super) fn transactors(
+    last: &Era,
+    source: &Survey,
+    adopted: &BTreeMap<String, (Identity, i32)>,
+) -> BTreeMap<String, Transactor> {
+    let (lasting, mut written) = (lasting(&last.handover, source), BTreeMap::<_, Vec<_>>::new());
+    source.producers.iter().for_each(|one| written.entry(one.1.id).or_default().push(one));
+    let all = source.transactions.iter().filter_map(|(name, found)| {
+        let known = last.transactor(name);
+        // A client keeps its identity until the coordinator raises the epoch.
+        let same = known.as_ref().filter(|known| known.at_cluster == found.producer);
+        let raised = known.as_ref().filter(|known| known.at_cluster == found.producer.before());
+        let learned = Identity { id: last.at_client(name, found.producer.id)?, ..found.producer };
+        let mut next = Transactor {
+            at_client: same.map_or(learned, |known| known.at_client),
+            at_cluster: adopted.get(name)?.0,
+            has_committed: found.has_committed().or(same.and_then(|known| known.has_committed)),
+            carried: same.map_or(raised.map(|known| known.at_client), |known| known.carried),
+            sequences: same.map(|known| known.sequences.clone()).unwrap_or_default(),
+        };
+        next.sequences.retain(|topic, _| lasting.contains(topic));
+        for (partition, producer) in written.get(&found.producer.id).into_iter().flatten() {
+            let epoch = next.at_client.epoch;
+            if same.is_none() {
+                add_sequence(&mut next.sequences, partition, after(producer, source.at_ms));
+            } else if producer.epoch == i32::from(found.producer.epoch) {
+                // The cluster has counted from the last switch on.
+                let base =
+                    last.next_sequence(name, next.at_client, partition).filter(|base| base.epoch == epoch);
+                let continued = after(producer, source.at_ms).map(|since| {
+                    let sequence =
+                        base.map_or(0, |base| base.sequence).wrapping_add(since.sequence) & i32::MAX;
+                    NextSequence { epoch, sequence, ..since }
+                });
+                add_sequence(&mut next.sequences, partition, continued);
+            }
+        }
+        Some((name.clone(), next))
+    });
+    all.collect()
 }
 
 fn with_ends(found: &FoundGroup, ends: &BTreeMap<Partition, i64>) -> Group {
@@ -57,53 +91,46 @@ fn with_ends(found: &FoundGroup, ends: &BTreeMap<Partition, i64>) -> Group {
     group
 }
 
-fn add_sequences(next: &mut Handover, last: &Handover, source: &Survey) {
-    let transactional = BTreeSet::from_iter(next.transactors.values().map(|one| one.at_client.id));
-    let lasting = source.topics.iter().filter(|topic| !last.is_new_topic(topic.id.as_u128()));
-    let lasting = BTreeSet::from_iter(lasting.map(|topic| &topic.name));
-    next.sequences.retain(|id, topics| {
+fn idempotent_sequences(last: &Handover, source: &Survey) -> BTreeMap<i64, Sequences> {
+    let (lasting, mut all) = (lasting(last, source), last.sequences.clone());
+    all.retain(|_, topics| {
         topics.retain(|name, _| lasting.contains(name));
-        transactional.contains(id)
-            || topics
-                .values()
-                .flat_map(BTreeMap::values)
-                .any(|one| source.at_ms.saturating_sub(one.at_ms) < RETRIED_MS)
+        topics
+            .values()
+            .flat_map(BTreeMap::values)
+            .any(|one| source.at_ms.saturating_sub(one.at_ms) < RETRIED_MS)
     });
-    let adopted = BTreeMap::from_iter(
-        last.transactors.values().map(|one| ((one.at_cluster.id, one.at_cluster.epoch), one.at_client)),
-    );
-    for (partition, producer) in &source.producers {
-        let (Ok(epoch), Some(id)) = (i16::try_from(producer.epoch), at_client(producer.id, source.era))
-        else {
-            continue;
-        };
-        let (client, base) = match adopted.get(&(producer.id, epoch)) {
-            Some(client) => {
-                let base = last
-                    .next_sequence(client.id, &partition.topic, partition.index)
-                    .filter(|base| base.epoch == client.epoch);
-                (*client, base.map_or(0, |base| base.sequence))
-            }
-            None => (Identity { id, epoch }, 0),
-        };
+    let transactional = BTreeSet::from_iter(source.transactions.values().map(|found| found.producer.id));
+    for (partition, producer) in source.producers.iter().filter(|(_, one)| !transactional.contains(&one.id)) {
         // A cluster also remembers the mirror, and the clients of its earlier eras.
-        let is_of_era = is_carried(client.id, source.era)
-            || transactional.contains(&id)
-            || source.used_producers.contains(&id)
-            || producer.last_timestamp >= last.at_ms;
-        if is_of_era {
-            let sequence = base.wrapping_add(producer.last_sequence).wrapping_add(1) & i32::MAX;
-            let partitions =
-                next.sequences.entry(client.id).or_default().entry(partition.topic.clone()).or_default();
-            partitions.insert(
-                partition.index,
-                NextSequence {
-                    epoch: client.epoch,
-                    sequence,
-                    at_ms: source.at_ms,
-                    timestamp: Some(producer.last_timestamp),
-                },
-            );
+        let of_era = at_client(producer.id, source.era).filter(|id| {
+            is_carried(*id, source.era)
+                || source.used_producers.contains(id)
+                || producer.last_timestamp >= last.at_ms
+        });
+        if let Some(id) = of_era {
+            add_sequence(all.entry(id).or_default(), partition, after(producer, source.at_ms));
         }
     }
+    all
+}
+
+/// Returns the topics that have not been created anew since the last switch.
+fn lasting<'a>(last: &Handover, source: &'a Survey) -> BTreeSet<&'a String> {
+    source
+        .topics
+        .iter()
+        .filter(|topic| !last.is_new_topic(topic.id.as_u128()))
+        .map(|topic| &topic.name)
+        .collect()
+}
+
+fn after(producer: &Producer, at_ms: i64) -> Option<NextSequence> {
+    let (epoch, sequence) =
+        (producer.epoch.try_into().ok()?, producer.last_sequence.wrapping_add(1) & i32::MAX);
+    Some(NextSequence { epoch, sequence, at_ms, timestamp: Some(producer.last_timestamp) })
+}
+
+fn add_sequence(sequences: &mut Sequences, partition: &Partition, next: Option<NextSequence>) {
+    sequences.entry(partition.topic.clone()).or_default().extend(next.map(|next| (partition.index, next)));
 }

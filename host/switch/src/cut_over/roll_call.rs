@@ -1,83 +1,89 @@
 //! Prepares an attempt while the clients still run: all gateways must answer, and nothing may be known that would make it fail.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
-use tokio::time::{Instant, sleep, sleep_until};
+use anyhow::bail;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{ClusterError, Partition};
+use verbatim_client::cluster::ClusterError;
 use verbatim_protocol::messages::InitProducerIdRequest;
 
-use super::{CutOver, PAUSE, Scope};
+use super::obstacles::{Obstacle, Patience};
+use super::{CutOver, Findings, PAUSE, Scope};
+use crate::era::Era;
 use crate::gate::{LEASE, PROVISIONAL};
 use crate::producer_ids::ASSIGNED_MAX;
 use crate::report::Report;
 use crate::route::{Attempt, Route, Stage};
 use crate::usage::Resource;
-use crate::{lock, named, settlement};
+use crate::{lock, named, settlement, survey};
 
-/// The time limits for all of this, and for an obstacle that needs the operator.
-const CALL_MAX: Duration = Duration::from_secs(90);
-const PROBLEM_MAX: Duration = Duration::from_secs(10);
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// The clocks of two machines do not run equally fast.
 const MARGIN: Duration = Duration::from_secs(1);
-
-enum Obstacle {
-    Passing(String),
-    Lasting(String),
-}
+/// A transaction counts as long if it takes more than this part of a hold.
+const HOLD_PARTS: u32 = 4;
 
 impl CutOver {
-    /// Begins an attempt. `ends` has the last stable offset of each selected partition.
-    pub fn call_roll<'a>(
-        &'a self,
-        scope: &'a Scope,
-        ends: BTreeMap<Partition, i64>,
-    ) -> BoxFuture<'a, anyhow::Result<()>> {
+    /// Begins an attempt, and does all that can be done before the hold.
+    pub fn call_roll<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
-            lock(&self.progress).ends = ends;
             self.begin_attempt(scope).await?;
-            let (begun, mut called, mut lasting) = (Instant::now(), Instant::now(), None);
-            loop {
-                let has_expired = called.elapsed() > LEASE + MARGIN;
-                // Until then, a gateway may serve without having registered.
-                let are_all_known = begun.elapsed() > PROVISIONAL + MARGIN / 5;
-                let route = self.own_route().await?;
-                // A gateway may have been killed since it answered.
-                if called.elapsed() > ANSWER_AGE_MAX
-                    && begun.elapsed() < CALL_MAX
-                    && self.reports(&route)?.iter().all(|report| report.step == route.step)
-                {
-                    self.advance(Stage::Preparing).await?;
-                    called = Instant::now();
-                    continue;
-                }
-                let (reason, is_final) = match self.prepare(&route, scope, has_expired).await {
-                    Ok(None) if are_all_known => break,
-                    Ok(None) => {
-                        self.set_waits_for(None);
-                        sleep_until(begun + PROVISIONAL + MARGIN / 4).await;
-                        continue;
-                    }
-                    Ok(Some(Obstacle::Passing(reason))) => (reason, false),
-                    Ok(Some(Obstacle::Lasting(reason))) => {
-                        (reason, lasting.get_or_insert_with(Instant::now).elapsed() > PROBLEM_MAX)
-                    }
-                    Err(error) => (format!("{error:#}"), false),
-                };
-                ensure!(begun.elapsed() < CALL_MAX && !is_final, reason);
-                // Healthy gateways need a moment to answer.
-                if called.elapsed() > ANSWER_AGE_MAX / 5 {
-                    self.set_waits_for(Some(reason));
-                }
-                sleep(PAUSE).await;
-            }
-            self.set_waits_for(None);
-            Ok(())
+            // Until then, a gateway may serve without having registered, and an earlier command may adopt.
+            sleep(PROVISIONAL + MARGIN / 5).await;
+            self.overcome_obstacles(scope, false).await
         })
+    }
+
+    /// Waits for a moment without a long transaction and without a rebalance.
+    pub fn await_gap<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            // The gateways end an attempt that takes no step for minutes, as while the command waits for its copies.
+            let route = self.source.read_route().await?;
+            if route.stage == Stage::Serving && route.attempt.id == lock(&self.progress).route.attempt.id {
+                *lock(&self.progress) = Default::default();
+                *lock(&self.adoption) = Default::default();
+                self.call_roll(scope).await?;
+            }
+            self.overcome_obstacles(scope, true).await
+        })
+    }
+
+    async fn overcome_obstacles(&self, scope: &Scope, needs_gap: bool) -> anyhow::Result<()> {
+        let mut patience = Patience::new(Instant::now());
+        loop {
+            let route = self.renewed_route().await?;
+            let found = self.obstacle(&route, scope, needs_gap).await;
+            let Some(obstacle) = found.unwrap_or_else(|error| Some(Obstacle::Passing(format!("{error:#}"))))
+            else {
+                break;
+            };
+            let reason = patience.bear(obstacle, Instant::now())?;
+            // Healthy gateways need a moment to answer, and short transactions to end.
+            if self.called_ago().min(patience.begun.elapsed()) > ANSWER_AGE_MAX / 5 {
+                self.set_waits_for(Some(reason));
+            }
+            sleep(PAUSE).await;
+        }
+        self.set_waits_for(None);
+        Ok(())
+    }
+
+    /// Reads the route, and calls the gateways again if their answers are old: one may have been killed since.
+    pub(super) async fn renewed_route(&self) -> anyhow::Result<Route> {
+        let route = self.own_route().await?;
+        if self.called_ago() > ANSWER_AGE_MAX
+            && self.reports(&route)?.iter().all(|report| report.step == route.step)
+        {
+            self.advance(Stage::Preparing).await?;
+            return self.source.route();
+        }
+        Ok(route)
+    }
+
+    fn called_ago(&self) -> Duration {
+        lock(&self.progress).advanced.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     async fn begin_attempt(&self, scope: &Scope) -> anyhow::Result<()> {
@@ -95,7 +101,8 @@ impl CutOver {
             let last = self.source.read_route().await?;
             match last.stage {
                 Stage::Serving | Stage::Preparing => {
-                    lock(&self.progress).route = Route { attempt, ..last };
+                    let since = self.source.store.content().end();
+                    lock(&self.progress).route = Route { attempt: Attempt { since, ..attempt }, ..last };
                     return self.advance(Stage::Preparing).await;
                 }
                 Stage::Left => bail!("another command has moved the clients to {}", last.attempt.address),
@@ -109,45 +116,98 @@ impl CutOver {
         }
     }
 
-    /// Returns what stands in the way. `has_expired` is true if no gateway has a lease without having answered.
-    async fn prepare(
+    async fn obstacle(
         &self,
         route: &Route,
         scope: &Scope,
-        has_expired: bool,
+        needs_gap: bool,
     ) -> anyhow::Result<Option<Obstacle>> {
-        let mut gone = self.source.reports()?;
+        let mut found = self.absent_gateways(route).await?;
+        if found.is_none() && lock(&self.adoption).idle.is_none() {
+            found = self.prepare(route, scope).await?;
+        }
+        if found.is_none() && needs_gap {
+            found = self.seek_gap(route, scope).await?;
+        }
+        Ok(found)
+    }
+
+    /// Leaves out the gateways that no longer have a lease, and names those that have not answered.
+    async fn absent_gateways(&self, route: &Route) -> anyhow::Result<Option<Obstacle>> {
+        let (has_expired, mut gone) = (self.called_ago() > LEASE + MARGIN, self.source.reports()?);
         gone.retain(|_, report| report.era < route.era || has_expired && report.step < route.step);
+        if !gone.is_empty() {
+            // They may have forwarded requests without noting their transactional ids.
+            lock(&self.adoption).idle = None;
+        }
         self.source.store.write(&Vec::from_iter(gone.into_keys().map(|key| (key, None)))).await?;
         let reports = self.reports(route)?;
-        let is_ready = |report: &Report| {
-            report.step == route.step
-                && report.checked.as_ref().is_some_and(|checked| {
-                    checked.attempt.as_ref() == Some(&route.attempt.id) || !checked.problems.is_empty()
-                })
+        let has_checked = |report: &Report| {
+            report.checked.as_ref().is_some_and(|checked| {
+                checked.attempt.as_ref() == Some(&route.attempt.id) || !checked.problems.is_empty()
+            })
         };
-        if let Some(silent) =
+        let unless = |is_ready: &dyn Fn(&Report) -> bool| {
             named(reports.iter().filter(|report| !is_ready(report)).map(|report| &report.address))
-        {
+        };
+        if let Some(silent) = unless(&|report| report.step == route.step) {
             let reason = format!(
                 "gateway {silent} is not ready; one that was killed is left out after {} seconds",
                 LEASE.as_secs()
             );
-            return Ok(Some(Obstacle::Passing(reason)));
-        } else if reports.is_empty() {
-            return Ok(Some(Obstacle::Lasting("no gateway runs".to_owned())));
+            return Ok(Some(Obstacle::Silence(reason)));
+        } else if let Some(busy) = unless(&has_checked) {
+            return Ok(Some(Obstacle::Slow(format!(
+                "gateway {busy} is checking the permissions of its clients"
+            ))));
         }
-        let found = self.examine(route, &reports, scope).await?;
+        Ok(reports.is_empty().then(|| Obstacle::Lasting("no gateway runs".to_owned())))
+    }
+
+    /// Checks the clients and the target, and hands over all that is idle.
+    async fn prepare(&self, route: &Route, scope: &Scope) -> anyhow::Result<Option<Obstacle>> {
+        let (era, busy) = (Era::of(&self.source, route)?, self.busy(route)?);
+        let (found, survey) = self.examine(&era, route, &self.reports(route)?, scope).await?;
         if !found.problems.is_empty() {
             return Ok(Some(Obstacle::Lasting(found.problems.join("; "))));
-        } else if !found.waits.is_empty() {
-            return Ok(Some(Obstacle::Passing(found.waits.join("; "))));
+        } else if let Some(waits) = (!found.waits.is_empty()).then(|| found.waits.join("; ")).or(busy) {
+            return Ok(Some(Obstacle::Passing(waits)));
+        } else if let Some(obstacle) = self.check_producers().await? {
+            return Ok(Some(obstacle));
         }
-        // A member's last heartbeat may be a third of its session ago.
-        let hold = found.shortest_session.map_or(self.hold, |session| self.hold.min(session / 5 * 3));
-        lock(&self.progress).route.attempt.hold_ms = hold.as_millis().try_into()?;
+        lock(&self.progress).route.attempt.hold_ms = found.hold(self.hold).as_millis().try_into()?;
         self.copy_records().await?;
-        self.check_producers().await
+        self.hand_over_idle(&era, &survey).await.map(|()| None)
+    }
+
+    async fn seek_gap(&self, route: &Route, scope: &Scope) -> anyhow::Result<Option<Obstacle>> {
+        // Clients and gateways come and go during a long wait.
+        let mut found = Findings::default();
+        found.add_gateways(&self.reports(route)?, self.target.id().await?);
+        if !found.problems.is_empty() {
+            return Ok(Some(Obstacle::Lasting(found.problems.join("; "))));
+        }
+        let transactions = self.source.transactions(&self.active_ids(route)).await?;
+        let (open, is_new) = {
+            let progress = &mut *lock(&self.progress);
+            let long = Duration::from_millis(progress.route.attempt.hold_ms) / HOLD_PARTS;
+            let open = progress.gap.obstacles(&transactions, Instant::now(), long);
+            let before = std::mem::replace(&mut progress.route.attempt.awaited, progress.gap.awaited.clone());
+            (named(open), before != progress.gap.awaited)
+        };
+        if is_new {
+            self.advance(Stage::Preparing).await?;
+        }
+        self.adopt_before_hold(&transactions).await?;
+        if let Some(ids) = open {
+            return Ok(Some(Obstacle::Slow(format!(
+                "the transactions of {ids} have left no gap; if they never do, let their applications commit more often or faster (in Flink, trigger a checkpoint), or stop them"
+            ))));
+        }
+        let era = Era::of(&self.source, route)?;
+        let ((groups, _), ()) = tokio::try_join!(survey::groups(&era, &scope.readers), self.copy_records())?;
+        found.add_groups(&groups);
+        Ok((!found.waits.is_empty()).then(|| Obstacle::Passing(found.waits.join("; "))))
     }
 
     /// Checks the range of producer ids. Also makes a new cluster load its transaction log before the clients wait for it.
@@ -164,10 +224,8 @@ impl CutOver {
                 ))));
             }
         }
-        let there = self
-            .target
-            .transactions(&Vec::from_iter(self.source.used(Resource::TransactionalId).into_keys()))
-            .await?;
+        let ids = Vec::from_iter(self.source.used_since(Resource::TransactionalId, 0));
+        let there = self.target.transactions(&ids).await?;
         let open = named(there.iter().filter(|(_, found)| found.is_open()).map(|(id, _)| id));
         Ok(open.map(|ids| {
             Obstacle::Passing(format!(

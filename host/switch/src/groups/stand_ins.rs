@@ -31,7 +31,7 @@ struct StandIn<'a> {
 
 pub(super) async fn rebuild(site: &Site, group: &Group) -> anyhow::Result<Settled> {
     let node = site.with_address(site.cluster.coordinator(&group.id).await)?;
-    if let Some(left) = site.describe_classic(&group.id, node).await? {
+    if let Some(left) = site.describe_classic(node, &[&group.id]).await?.remove(&group.id) {
         site.remove_members(&left.group).await?;
     }
     let brokers = site.with_address(site.cluster.brokers().await)?;
@@ -95,7 +95,7 @@ impl<'a> StandIn<'a> {
             .with_group_instance_id(member.instance_id.clone().map(Into::into))
             .with_session_timeout_ms(classic.session_ms)
             .with_rebalance_timeout_ms(classic.rebalance_ms)
-            .with_protocol_type(CONSUMER.into())
+            .with_protocol_type(group.protocol_type.as_deref().unwrap_or(CONSUMER).to_owned().into())
             .with_protocols(protocols.collect());
         Ok(Self { site, member, connection: Connection::connect(address, config).await?, request })
     }

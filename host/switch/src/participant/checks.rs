@@ -110,7 +110,9 @@ async fn check_own(
         })?;
     }
     let Some(used) = used else { return Ok(()) };
-    here.used_transactions().await.context("its own user needs Describe on the transactional ids")?;
+    here.transactions(&used.transactional_ids)
+        .await
+        .context("its own user needs Describe on the transactional ids")?;
     let state = [STATE_TOPIC, GATEWAYS_TOPIC].map(str::to_owned);
     let mut lacking = there.with_address(denied_topics(&there.cluster, &state, &[READ, WRITE]).await)?;
     lacking.extend(there.with_address(denied_topics(&there.cluster, &used.topics, &[READ]).await)?);
@@ -148,7 +150,7 @@ impl Resources {
     fn used(site: &Site) -> Self {
         let [topics, groups, transactional_ids] =
             [Resource::Topic, Resource::Group, Resource::TransactionalId]
-                .map(|kind| site.used(kind).into_keys().collect());
+                .map(|kind| Vec::from_iter(site.used_since(kind, 0)));
         Self { topics, groups, transactional_ids }
     }
 

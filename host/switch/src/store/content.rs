@@ -7,11 +7,13 @@ use tokio::time::Instant;
 use verbatim_client::table::{self, Position, Read};
 
 /// The beginnings of the keys about switches, of those with another cluster's rules, and of those that confirm deployments.
-pub(crate) const PREFIX: &str = "switch/";
+const PREFIX: &str = "switch/";
 pub(crate) const STANDBY: &str = "switch/standby/";
 pub(crate) const REGISTRATIONS: &str = "gateway/";
 /// The key with which the operator has accepted a loss.
 pub(crate) const ACCEPTED: &str = "switch/accepted";
+/// The first key after all that begin with [`PREFIX`].
+const AFTER_PREFIX: &str = "switch0";
 /// The beginnings of the keys that change how writes are judged.
 const JUDGING: [&str; 3] = ["module/", "rule/", "config/"];
 
@@ -71,6 +73,11 @@ impl Content {
 
     pub(crate) fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Record)> {
         self.records.range(prefix.to_owned()..).take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    /// Returns the records that are not about switches, of which there can be very many.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (&String, &Record)> {
+        self.records.range(..PREFIX.to_owned()).chain(self.records.range(AFTER_PREFIX.to_owned()..))
     }
 
     /// Returns the offset after the last record that was read.

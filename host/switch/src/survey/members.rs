@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context as _;
 use futures_util::future::try_join_all;
-use verbatim_client::cluster::{ListedGroup, Partition};
+use verbatim_client::cluster::Partition;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest, GroupId,
+    consumer_group_describe_response, describe_groups_response,
 };
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, DESCRIBED};
 
@@ -18,11 +18,16 @@ use crate::site::Site;
 use crate::usage::Resource;
 
 const STABLE: &str = "Stable";
+/// The protocol types that no stand-in can speak, and that are not those of consumers.
+const IMMOVABLE: [&str; 2] = ["share", "streams"];
+const GROUPS_MAX: usize = 200;
+
+type Described = BTreeMap<String, FoundGroup>;
 
 #[derive(Debug, Default)]
 pub(crate) struct FoundGroup {
     pub(crate) group: Group,
-    /// Only groups of consumers are described.
+    /// Share groups and those with `group.protocol=streams` are not described.
     pub(crate) protocol_type: String,
     pub(crate) is_stable: bool,
     /// The client ids of the members that no gateway has seen.
@@ -33,7 +38,7 @@ pub(crate) struct FoundGroup {
     pub(crate) assignor: Option<String>,
 }
 
-/// Describes the `readers` and the groups of the gateways' clients, if they have members. Also returns the ids of all the latter.
+/// Describes the `readers` and the groups of the gateways' clients, if they have members. Also returns all of the latter that may have offsets.
 pub(crate) async fn read(
     era: &Era,
     readers: &BTreeSet<String>,
@@ -41,14 +46,22 @@ pub(crate) async fn read(
     let site = &era.site;
     let mut listing = site.with_address(site.cluster.list_groups().await)?;
     site.with_address(listing.failures.pop_first().map_or(Ok(()), |(_, error)| Err(error)))?;
-    let used = BTreeSet::from_iter(
-        site.used(Resource::Group).into_keys().filter(|id| listing.groups.contains_key(id)),
-    );
-    listing.groups.retain(|id, listed| listed.has_members && (used.contains(id) || readers.contains(id)));
-    let mut groups = try_join_all(Vec::from_iter(
-        listing.groups.iter().map(|(id, listed)| site.describe_group(id, listed)),
-    ))
-    .await?;
+    let mut used = site.used_since(Resource::Group, 0);
+    let mut by_node = BTreeMap::<_, Vec<_>>::new();
+    for (id, listed) in &listing.groups {
+        if listed.has_members && (used.contains(id) || readers.contains(id)) {
+            by_node.entry(listed.node).or_default().push((id.as_str(), listed.protocol.as_str()));
+        }
+    }
+    let mut asked = Vec::new();
+    for (node, all) in &by_node {
+        asked.extend(all.chunks(GROUPS_MAX).map(|some| site.describe_groups(*node, some)));
+    }
+    let mut groups = Vec::from_iter(try_join_all(asked).await?.into_iter().flatten());
+    groups.sort_by(|one, other| one.group.id.cmp(&other.group.id));
+    // Workers of Connect and schema registries commit no offsets.
+    let may_commit = |kind: &str| ["", CONSUMER].contains(&kind) || IMMOVABLE.contains(&kind);
+    used.retain(|id| listing.groups.get(id).is_some_and(|listed| may_commit(&listed.protocol)));
     let seen = site.used(Resource::Member);
     for FoundGroup { group, bypassing, .. } in &mut groups {
         let stand_ins = match era.group(&group.id).and_then(|moved| moved.settled()) {
@@ -71,86 +84,106 @@ pub(crate) async fn read(
     Ok((groups, used))
 }
 
+impl FoundGroup {
+    pub(crate) fn is_movable(&self) -> bool {
+        !IMMOVABLE.contains(&self.protocol_type.as_str())
+    }
+}
+
 impl Site {
-    async fn describe_group(&self, id: &str, listed: &ListedGroup) -> anyhow::Result<FoundGroup> {
-        let found = match listed.protocol.as_str() {
-            CONSUMER => self.describe_consumers(id, listed.node).await?,
-            _ => FoundGroup::default(),
-        };
-        Ok(FoundGroup {
-            group: Group { id: id.to_owned(), ..found.group },
-            protocol_type: listed.protocol.clone(),
-            ..found
-        })
+    /// Describes the groups of one coordinator, each of which is given with its protocol type.
+    async fn describe_groups(&self, node: i32, listed: &[(&str, &str)]) -> anyhow::Result<Vec<FoundGroup>> {
+        let movable = listed.iter().filter(|(_, kind)| !IMMOVABLE.contains(kind));
+        let mut found = self.describe_classic(node, &Vec::from_iter(movable.map(|(id, _)| *id))).await?;
+        let others = listed.iter().filter(|(id, kind)| *kind == CONSUMER && !found.contains_key(*id));
+        let others = Vec::from_iter(others.map(|(id, _)| *id));
+        found.extend(self.describe_consumers(node, &others).await?);
+        let all = listed.iter().map(|&(id, kind)| {
+            let found = found.remove(id).unwrap_or_default();
+            let protocol_type = (kind != CONSUMER).then(|| kind.to_owned());
+            FoundGroup {
+                group: Group { id: id.to_owned(), protocol_type, ..found.group },
+                protocol_type: kind.to_owned(),
+                ..found
+            }
+        });
+        Ok(all.collect())
     }
 
-    async fn describe_consumers(&self, id: &str, node: i32) -> anyhow::Result<FoundGroup> {
-        if let Some(found) = self.describe_classic(id, node).await? {
-            return Ok(found);
+    async fn describe_consumers(&self, node: i32, ids: &[&str]) -> anyhow::Result<Described> {
+        if ids.is_empty() {
+            return Ok(Described::new());
         }
-        let request =
-            ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(id.to_owned().into())]);
-        let mut response: ConsumerGroupDescribeResponse =
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(group_ids(ids));
+        let response: ConsumerGroupDescribeResponse =
             self.call_unlisted(node, CONSUMER_GROUP_DESCRIBE, &request, DESCRIBED).await?;
-        let found = response.groups.pop().context("ConsumerGroupDescribe has no result")?;
-        self.accepted(found.error_code, "group", id)?;
-        let members = found.members.iter().map(|one| Member {
-            former_id: one.member_id.to_string(),
-            instance_id: one.instance_id.as_ref().map(ToString::to_string),
-            client_id: one.client_id.to_string(),
-            has_partitions: one.assignment.topic_partitions.iter().any(|topic| !topic.partitions.is_empty()),
-            epoch: Some(one.member_epoch),
-            ..Member::default()
+        let all = response.groups.iter().map(|found| {
+            self.accepted(found.error_code, "group", &found.group_id)?;
+            Ok((found.group_id.to_string(), of_consumers(found)))
         });
-        let topics = found.members.iter().flat_map(|one| &one.assignment.topic_partitions);
-        let assigned = topics.flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|index| Partition { topic: topic.topic_name.to_string(), index: *index })
-        });
-        // A static member with a negative epoch is restarting.
-        let is_stable =
-            found.group_state.as_str() == STABLE && found.members.iter().all(|one| one.member_epoch > 0);
-        Ok(FoundGroup {
-            group: Group { members: members.collect(), ..Group::default() },
-            is_stable,
-            assigned: assigned.collect(),
-            assignor: Some(found.assignor_name.to_string()),
-            ..FoundGroup::default()
-        })
+        all.collect()
     }
 
-    /// Returns `None` unless there is a classic group with this id.
-    pub(crate) async fn describe_classic(&self, id: &str, node: i32) -> anyhow::Result<Option<FoundGroup>> {
-        let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(id.to_owned().into())]);
-        let mut response =
+    /// Describes those of these groups that are classic ones.
+    pub(crate) async fn describe_classic(&self, node: i32, ids: &[&str]) -> anyhow::Result<Described> {
+        let request = DescribeGroupsRequest::default().with_groups(group_ids(ids));
+        let response =
             self.with_address(self.cluster.call_broker(node, "DescribeGroups", 4, &request, |_| 0).await)?;
-        let found = response.groups.pop().context("DescribeGroups has no result")?;
-        if found.error_code == ErrorCode::GroupIdNotFound.number()
-            || found.error_code == 0 && found.group_state.as_str() == "Dead"
-        {
-            return Ok(None);
-        }
-        self.accepted(found.error_code, "group", id)?;
-        let members = found.members.iter().map(|one| Member {
-            former_id: one.member_id.to_string(),
-            instance_id: one.group_instance_id.as_ref().map(ToString::to_string),
-            client_id: one.client_id.to_string(),
-            subscription: one.member_metadata.to_vec(),
-            assignment: one.member_assignment.to_vec(),
-            ..Member::default()
+        let classic = response.groups.iter().filter(|found| {
+            found.error_code != ErrorCode::GroupIdNotFound.number()
+                && (found.error_code != 0 || found.group_state.as_str() != "Dead")
         });
-        let group = Group {
-            id: id.to_owned(),
-            protocol: Some(found.protocol_data.to_string()),
-            members: members.collect(),
-            ..Group::default()
-        };
-        Ok(Some(FoundGroup {
-            group,
-            is_stable: found.group_state.as_str() == STABLE,
-            ..FoundGroup::default()
-        }))
+        let all = classic.map(|found| {
+            self.accepted(found.error_code, "group", &found.group_id)?;
+            Ok((found.group_id.to_string(), of_classic(found)))
+        });
+        all.collect()
     }
+}
+
+fn group_ids(ids: &[&str]) -> Vec<GroupId> {
+    ids.iter().map(|id| GroupId((*id).to_owned().into())).collect()
+}
+
+fn of_consumers(found: &consumer_group_describe_response::DescribedGroup) -> FoundGroup {
+    let members = found.members.iter().map(|one| Member {
+        former_id: one.member_id.to_string(),
+        instance_id: one.instance_id.as_ref().map(ToString::to_string),
+        client_id: one.client_id.to_string(),
+        has_partitions: one.assignment.topic_partitions.iter().any(|topic| !topic.partitions.is_empty()),
+        epoch: Some(one.member_epoch),
+        ..Member::default()
+    });
+    let topics = found.members.iter().flat_map(|one| &one.assignment.topic_partitions);
+    let assigned = topics.flat_map(|topic| {
+        topic.partitions.iter().map(|index| Partition { topic: topic.topic_name.to_string(), index: *index })
+    });
+    // A static member with a negative epoch is restarting.
+    let is_stable =
+        found.group_state.as_str() == STABLE && found.members.iter().all(|one| one.member_epoch > 0);
+    FoundGroup {
+        group: Group { members: members.collect(), ..Group::default() },
+        is_stable,
+        assigned: assigned.collect(),
+        assignor: Some(found.assignor_name.to_string()),
+        ..FoundGroup::default()
+    }
+}
+
+fn of_classic(found: &describe_groups_response::DescribedGroup) -> FoundGroup {
+    let members = found.members.iter().map(|one| Member {
+        former_id: one.member_id.to_string(),
+        instance_id: one.group_instance_id.as_ref().map(ToString::to_string),
+        client_id: one.client_id.to_string(),
+        subscription: one.member_metadata.to_vec(),
+        assignment: one.member_assignment.to_vec(),
+        ..Member::default()
+    });
+    let group = Group {
+        id: found.group_id.to_string(),
+        protocol: Some(found.protocol_data.to_string()),
+        members: members.collect(),
+        ..Group::default()
+    };
+    FoundGroup { group, is_stable: found.group_state.as_str() == STABLE, ..FoundGroup::default() }
 }

@@ -56,7 +56,7 @@ impl World {
             _ => {}
         }
         let home = match (last.stage, next.stage) {
-            (Stage::Preparing, Stage::Draining) => return self.live.held = now(),
+            (Stage::Preparing, Stage::Draining | Stage::Holding) => return self.live.held = now(),
             (_, Stage::Serving) => side,
             (_, Stage::Left) => side.other(),
             _ => return,

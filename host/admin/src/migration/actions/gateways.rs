@@ -6,12 +6,15 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use verbatim_client::cluster::Topics;
 use verbatim_mirror::direct::Sealed;
+use verbatim_mirror::mirror::Mirror;
 use verbatim_switch::{CutOver, Scope};
 
 use super::Actions;
-use crate::migration::live;
-use crate::migration::obstacles::Obstacle;
-use crate::migration::readiness::LastLook;
+use crate::migration::groups::offsets;
+use crate::migration::machine::Outcome;
+use crate::migration::obstacles::{Obstacle, lasting};
+use crate::migration::readiness::{LastLook, is_unchanged};
+use crate::migration::source::Source;
 use crate::offsets::{Ends, ends};
 
 const NOTHING: &str = "nothing was promoted";
@@ -24,15 +27,38 @@ impl Actions<'_> {
         }
     }
 
-    pub(in crate::migration) async fn call_roll(self, topics: BTreeSet<String>) -> anyhow::Result<()> {
-        let ends = self.source_ends(&topics).await.context(NOTHING)?;
-        let stable = ends.into_iter().map(|(partition, end)| (partition, end.stable)).collect();
-        self.cut_over()?.call_roll(&self.scope(topics), stable).await.context(NOTHING)
+    pub(in crate::migration) async fn call_roll(self, scope: Scope) -> anyhow::Result<()> {
+        self.cut_over()?.call_roll(&scope).await.context(NOTHING)
     }
 
-    pub(in crate::migration) async fn hold(self, topics: BTreeSet<String>) -> anyhow::Result<Ends> {
-        self.cut_over()?.hold(&self.scope(topics.clone())).await.context(NOTHING)?;
-        self.source_ends(&topics).await
+    pub(in crate::migration) async fn await_gap(self, scope: Scope) -> anyhow::Result<Outcome> {
+        self.cut_over()?.await_gap(&scope).await.context(NOTHING)?;
+        Ok(match self.source_ends(&scope.topics).await {
+            Ok(ends) => Outcome::Gap(Arc::new(ends)),
+            Err(error) => Outcome::Blocked(format!("{error:#}").into()),
+        })
+    }
+
+    pub(in crate::migration) async fn hold(self, scope: Scope, ends: Arc<Ends>) -> anyhow::Result<()> {
+        let stable = ends.iter().map(|(partition, end)| (partition.clone(), end.stable)).collect();
+        self.cut_over()?.hold(&scope, stable).await.context(NOTHING)
+    }
+
+    pub(in crate::migration) async fn copy_rest(
+        self,
+        scope: Scope,
+        mirror: Option<Arc<Mirror>>,
+        look: impl Future<Output = anyhow::Result<LastLook>>,
+    ) -> anyhow::Result<Outcome> {
+        let (cut_over, mirror) = (self.cut_over()?, mirror.context("no mirror runs")?);
+        let handed_over = async {
+            let ends = self.source_ends(&scope.topics).await?;
+            cut_over.hand_over(&scope).await.map(|()| ends)
+        };
+        let ((), held, look) = tokio::join!(biased; mirror.copy_offsets(), handed_over, look);
+        let (held, look) = (held?, look?);
+        Ok(is_unchanged(&held, &look.ends)
+            .map_or_else(Outcome::Blocked, |()| Outcome::Looked(Arc::new(look))))
     }
 
     async fn source_ends(&self, topics: &BTreeSet<String>) -> anyhow::Result<Ends> {
@@ -41,15 +67,23 @@ impl Actions<'_> {
         source.with_address(ends(&source.cluster, &listed).await)
     }
 
-    pub(in crate::migration) async fn seal_and_hand_over(
+    /// Seals the copies, and checks meanwhile that nothing has reached the source since the handover began.
+    pub(in crate::migration) async fn seal_in_hold(
         self,
-        source: Arc<LastLook>,
+        source: Source,
+        look: Arc<LastLook>,
+        have_passed: bool,
     ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
-        let Some(cut_over) = &self.plan.cut_over else { return self.seal(source).await };
-        let topics = source.topics().into_iter().map(str::to_owned).collect();
-        let scope = live::scope(&self.migration.config, topics, source.groups.keys().cloned().collect());
-        let (sealed, handed) = tokio::join!(self.seal(source), cut_over.hand_over(&scope));
-        handed.and(sealed)
+        let topics = look.topics().into_iter().map(str::to_owned).collect();
+        let now = async { tokio::try_join!(source.groups(&topics), source.ends(Topics::All)) };
+        let (sealed, now) = tokio::join!(self.seal(Arc::clone(&look), have_passed), now);
+        let (groups, ends) = source.client.with_address(now)?;
+        let moved = groups.keys().find(|id| offsets(&groups, id) != offsets(&look.groups, id));
+        let moved = moved.map(|id| format!("a consumer has committed for the group {id} without a gateway; give it a gateway's address, or stop it"));
+        match is_unchanged(&look.ends, &ends).err().or(moved.map(lasting)) {
+            Some(obstacle) => Ok(Err(obstacle)),
+            None => sealed,
+        }
     }
 
     pub(in crate::migration) async fn announce(self) -> anyhow::Result<()> {
@@ -57,7 +91,7 @@ impl Actions<'_> {
     }
 
     pub(in crate::migration) async fn switch(self) -> anyhow::Result<()> {
-        ensure!(self.cut_over()?.settle().await?, "another command has switched the gateways since");
+        ensure!(self.cut_over()?.switch().await?, "another command has switched the gateways since");
         Ok(())
     }
 
@@ -72,9 +106,5 @@ impl Actions<'_> {
 
     fn cut_over(&self) -> anyhow::Result<&CutOver> {
         self.plan.cut_over.as_ref().context("the plan has no gateways")
-    }
-
-    fn scope(&self, topics: BTreeSet<String>) -> Scope {
-        live::scope(&self.migration.config, topics, self.plan.groups.iter().cloned().collect())
     }
 }

@@ -50,7 +50,7 @@ pub(super) async fn check(
             .then(|| format!("--groups leaves out {}, with offsets for these topics", named(&others))),
     );
     (plan.groups, plan.other_groups) = (groups, others);
-    check_positions(config, clusters, roles, plan).await
+    Ok(())
 }
 
 /// Describes the topics outside the selection for which these groups have offsets.
@@ -104,7 +104,7 @@ fn owner<'a>(topic: &'a str, groups: &Groups) -> Option<&'a str> {
     name.rmatch_indices('-').filter_map(|(at, _)| name.get(..at)).find(|id| groups.contains_key(*id))
 }
 
-async fn check_positions(
+pub(super) async fn check_positions(
     config: &MigrationConfig,
     clusters: &Clusters,
     roles: &Roles,

@@ -39,7 +39,15 @@ pub(super) enum State {
         shaken: Option<Instant>,
     },
     CallingRoll,
+    /// The mirror copies everything but records, before a hold or because something has changed at its beginning.
+    Updating,
+    AwaitingGap,
+    /// The copies lack some of the records that the source had at this time.
+    CatchingUp(Arc<Ends>, Instant),
     Holding,
+    CopyingRest,
+    /// The copies lack some of the records that the source had when the gateways stopped.
+    Closing(Arc<LastLook>),
     Fencing(BTreeSet<String>),
     /// The source is not quiet, or the copies lack its last records.
     Draining,
@@ -78,8 +86,12 @@ pub(in crate::migration) enum Action {
     Wait,
     /// Waits until all gateways and their clients can move.
     CallRoll,
-    /// Lets the gateways stop their clients, for a limited time.
-    Hold,
+    /// Waits until no long transaction is open.
+    AwaitGap,
+    /// Lets the gateways stop their clients, for a limited time. The source had these ends just before.
+    Hold(Arc<Ends>),
+    /// Copies the committed offsets, writes the handover and takes a last look, all at the same time.
+    CopyRest,
     Fence(Vec<String>),
     /// Lets the mirror copy configs, committed offsets and ACLs now.
     Refresh,
@@ -87,7 +99,7 @@ pub(in crate::migration) enum Action {
     Look,
     /// Stops the mirror.
     Stop,
-    /// Stops all mirrors of direct copies, and checks that these have the ends of this source. Also writes the handover for gateways.
+    /// Stops all mirrors of direct copies, and checks that these have the ends of this source. In a hold, it also looks at the source again.
     Seal(Arc<LastLook>),
     /// Makes the gateways follow the promotion, even if the command dies.
     Announce,
@@ -112,8 +124,8 @@ pub(in crate::migration) enum Action {
 pub(in crate::migration) enum Outcome {
     Done,
     Looked(Arc<LastLook>),
-    /// The gateways have stopped at these ends.
-    Held(Ends),
+    /// No long transaction was open at these ends.
+    Gap(Arc<Ends>),
     /// Another attempt may succeed.
     Blocked(Obstacle),
     /// The action, the mirror or the host has failed.
@@ -171,7 +183,9 @@ impl Action {
             Self::Open => "open",
             Self::Wait => "wait",
             Self::CallRoll => "call-roll",
-            Self::Hold => "hold",
+            Self::AwaitGap => "await-gap",
+            Self::Hold { .. } => "hold",
+            Self::CopyRest => "copy-rest",
             Self::Fence { .. } => "fence",
             Self::Refresh => "refresh",
             Self::Look => "look",

@@ -79,7 +79,7 @@ impl<'a> Forwarder<'a> {
             .with_allow_auto_topic_creation(false);
         let frame = request::encode(METADATA_VERSION, 0, Some("verbatim-gateway"), &asked.into())
             .map_err(Closed::because)?;
-        let broker = self.session.upstream(era).await.map_err(upstream)?;
+        let broker = self.session.at_home(era).await.map_err(upstream)?;
         let frame = broker.ask(frame.slice(LENGTH_BYTES..), Duration::ZERO).await.map_err(upstream)?;
         let described = response::decode::<MetadataRequest>(METADATA_VERSION, frame, Limits::RESPONSE)
             .map_err(Closed::because)?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use verbatim_net::server::relay::{Closed, Frame};
+use verbatim_protocol::api::EncodeError;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::Decoded;
@@ -17,6 +18,9 @@ use crate::translation::producers;
 use crate::upstream::expected::Forwarded;
 use crate::upstream::framed;
 
+/// The first version of Produce that can begin a transaction (KIP-890).
+const BEGINNING_FROM: i16 = 12;
+
 impl<'a> Forwarder<'a> {
     pub(super) async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
         let Decoded { head, request: Request::Produce(mut request) } =
@@ -25,17 +29,19 @@ impl<'a> Forwarder<'a> {
             return Err(Closed::because("the request is not of its API"));
         };
         let (shared, is_unwanted) = (self.shared, request.acks == 0);
-        let Some((pass, rules)) = self.admit_write(&request).await? else { return Ok(()) };
+        let Some((pass, rules)) = self.admit_write(&request, frame.version).await? else { return Ok(()) };
         let era = Arc::clone(&pass.era);
+        request.transactional_id.iter().for_each(|id| era.usage.renew(id));
         let mut sent = Forwarded {
             producer: producers::id(&request),
             is_unwanted,
             ..forwarded(&frame, Arc::clone(&era), Some(pass))
         };
-        let broker = self.session.upstream(&era).await.map_err(upstream)?;
+        sent.detour = self.keep_order(&era, &head, &request).await?;
+        let pool = self.session.upstream(&era).await.map_err(upstream)?;
         let refused = match era.number {
             0 => Default::default(),
-            _ => Box::pin(producers::translate(shared, &era, &mut request, broker)).await,
+            _ => Box::pin(producers::translate(shared, &era, &mut request, pool)).await,
         };
         let mut judged = produce::judge(shared, &era, rules, request, frame.version, refused)
             .await
@@ -52,18 +58,27 @@ impl<'a> Forwarder<'a> {
             return self.respond(Bytes::new()).await;
         }
         request.acks += i16::from(asks);
-        let changed =
-            Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), request)
-                .map_err(Closed::because)?;
+        let parts = self.by_leader(&era, request).await?.into_iter().map(|(node, part)| {
+            Ok((
+                node,
+                Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), part)?,
+            ))
+        });
+        let parts = parts.collect::<Result<_, EncodeError>>().map_err(Closed::because)?;
         if !refused.is_empty() && !is_unwanted {
             sent.refused = Some((refused, frame.reserved));
         }
-        self.send(changed, sent).await
+        self.send_parts(parts, sent).await
     }
 
     /// Waits at the gate and for the rules. Returns `None` if the client gives the request up.
-    async fn admit_write(&mut self, request: &ProduceRequest) -> Result<Option<(Pass, Arc<Rules>)>, Closed> {
-        let (shared, begun) = (self.shared, request.transactional_id.as_ref().map_or("", |id| id.as_str()));
+    async fn admit_write(
+        &mut self,
+        request: &ProduceRequest,
+        version: i16,
+    ) -> Result<Option<(Pass, Arc<Rules>)>, Closed> {
+        let begun = request.transactional_id.as_ref().filter(|_| version >= BEGINNING_FROM);
+        let (shared, begun) = (self.shared, begun.map_or("", |id| id.as_str()));
         let admitted = async {
             // An error for the partitions would let later requests overtake this one.
             let pass = admit(shared, ApiKey::Produce.number(), begun).await?;

@@ -7,7 +7,6 @@ use verbatim_switch::{Era, Identity, NextSequence};
 
 use crate::continued::Key;
 use crate::produce::retries::distance;
-use crate::translation::transactions::at_cluster;
 
 /// The number of sequences before the switch that do not count as later ones which have wrapped around.
 const BEFORE_MAX: i32 = 1 << 24;
@@ -37,10 +36,10 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) fn new(era: &Era, transactional_id: &str, partition: Partition, sent: Header) -> Self {
         let client = Identity { id: sent.producer_id, epoch: sent.producer_epoch };
-        let Some(real) = at_cluster(era, transactional_id, client) else {
+        let Some(real) = era.at_cluster(transactional_id, client) else {
             return Self { partition, sent, header: sent, first: 0, place: Place::Fenced };
         };
-        let next = era.handover.next_sequence(client.id, &partition.topic, partition.index);
+        let next = era.next_sequence(transactional_id, client, &partition);
         let mut first = next.filter(|next| next.epoch == client.epoch).map_or(0, |next| next.sequence);
         let mut header = Header { producer_id: real.id, producer_epoch: real.epoch, ..sent };
         if !transactional_id.is_empty() && first > 0 {
@@ -55,8 +54,11 @@ impl Batch {
         Key { era: era.number, producer: self.header.producer_id, partition: self.partition.clone() }
     }
 
-    /// Gives its bytes the header for the cluster. A wrong checksum stays wrong.
+    /// Gives its bytes the header for the cluster, unless they have it. A wrong checksum stays wrong.
     pub(super) fn rewrite(&self, batch: &[u8]) -> Option<Bytes> {
+        if self.header == self.sent {
+            return None;
+        }
         let (mut new, mut header) = (batch.to_vec(), self.header);
         *new.first_chunk_mut()? = header.to_bytes();
         header.crc ^= compute_crc(batch)? ^ compute_crc(&new)?;

@@ -40,6 +40,11 @@ impl Steps {
     }
 }
 
+/// Returns those of these changes that need no other one before them.
+pub(crate) fn first_step(changes: Vec<Change>, real: &TopicSettings) -> Vec<Change> {
+    Steps::of(changes, real).first
+}
+
 /// Returns a change after which a target may accept this one. Confluent Cloud has no step from `delete` to both policies.
 pub(super) fn detour((name, value): &Change, real: &TopicSettings) -> Option<Change> {
     let is_both = name == CLEANUP_POLICY && is_same(value.as_deref()?, "compact,delete");

@@ -17,6 +17,7 @@ use crate::direct::foreign::{self, offset};
 use crate::direct::held::is_held;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::inventory::{Inventory, Note};
+use crate::leaders::Leaders;
 use crate::requests::PartitionAt;
 
 const ALLOW_MISSING: &str = "--allow-missing-records or --force";
@@ -80,9 +81,12 @@ impl Run<'_> {
 
     /// Checks the sealed copies after the last write of a mirror, and proposes their ends. Unseals those that it refuses.
     pub(super) async fn find_ends(&mut self) {
-        let inspected = self.inspect(|open| open.state.stage == Stage::Sealed, true).await;
         let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
-        let real = self.claims.cluster.settings(None, &names).await.unwrap_or_default();
+        let (inspected, real) = tokio::join!(
+            self.inspect(|open| open.state.stage == Stage::Sealed, true),
+            self.claims.cluster.settings(None, &names)
+        );
+        let real = real.unwrap_or_default();
         let mut results = Vec::new();
         for (open, ends) in self.open.iter_mut().zip(inspected) {
             let proposal = ends.and_then(|ends| {
@@ -116,8 +120,16 @@ impl Run<'_> {
                 (0..open.partitions).map(|index| (&open.state.claim, partition(&open.state.claim, index)))
             })
             .collect();
+        let leaders = Leaders::of(&claims.cluster, partitions.iter().map(|(_, of)| of).collect()).await;
+        let (starts, replicated, written) =
+            &tokio::join!(biased; leaders.starts(), leaders.ends(false), leaders.log_ends());
         let ends = partitions.iter().map(|(_, partition)| {
             Box::pin(async move {
+                if let Some((start, end)) = starts.get(partition).zip(replicated.get(partition))
+                    && written.get(partition) == Some(end)
+                {
+                    return Ok((*start, *end));
+                }
                 let (start, deadline) =
                     (offset(&claims.cluster, partition, At::Earliest, false), is_final.then_some(deadline));
                 tokio::try_join!(start, end(&claims.cluster, partition, deadline))

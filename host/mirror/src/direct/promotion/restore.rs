@@ -1,5 +1,6 @@
 //! Gives copies their final configs, and removes their protection.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use verbatim_client::cluster::{ClusterError, TopicSettings};
 use super::{ASKED_MAX, NotPromoted, Open, Run};
 use crate::concurrently;
 use crate::configs::{Change, words};
+use crate::direct::altering::Alteration;
 use crate::direct::claims::Claims;
-use crate::direct::configuring::{Cause, Configuring, UnappliedChange};
+use crate::direct::configuring::{Cause, Configuring, UnappliedChange, first_step};
 use crate::direct::held::is_temporary;
 use crate::direct::protection;
 use crate::direct::records::{HeldConfigs, Stage};
@@ -21,6 +23,9 @@ use crate::requests::Denied;
 const APPLIED_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The same for the changes of many topics, after which each is tried by itself, and the number of topics in a request.
+const SHOWN_MAX: Duration = Duration::from_secs(1);
+const ALTERED_MAX: usize = 500;
 const REPEAT: &str = "and repeat the promotion; or accept the present values with `verbatim promote --force`";
 
 /// The final configs of a copy, and those that its topic has now.
@@ -62,6 +67,41 @@ impl Run<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Changes the configs of all topics with few requests, as far as the target agrees at once. Returns true if none is left.
+    pub(super) async fn restore_together(&self) -> bool {
+        let (mut sent, mut deadline) = (BTreeSet::new(), Instant::now() + SHOWN_MAX);
+        while self.open.len() > 1 && Instant::now() < deadline {
+            let Ok(found) = self.read_configs().await.into_iter().collect::<Result<Vec<_>, _>>() else {
+                break;
+            };
+            let mut due = Vec::new();
+            for (Open { state, .. }, (configs, known)) in self.open.iter().zip(&found) {
+                let changes = configs.to_promote(known);
+                due.extend((!changes.is_empty()).then(|| Alteration {
+                    state,
+                    known,
+                    changes: first_step(changes, known),
+                }));
+            }
+            if due.is_empty() {
+                return true;
+            }
+            due.retain(|one| {
+                !one.changes.is_empty() && sent.insert((one.topic().to_owned(), one.changes.clone()))
+            });
+            if due.is_empty() {
+                sleep(PAUSE_MIN).await;
+            }
+            for some in due.chunks(ALTERED_MAX) {
+                if self.claims.alter_all(some).await.is_err() {
+                    return false;
+                }
+                deadline = Instant::now() + SHOWN_MAX;
+            }
+        }
+        false
     }
 
     /// Changes the configs, and notes those that the target does not store. If `is_patient`, it waits for a broker that lags.

@@ -117,9 +117,13 @@ impl Store {
             Some((_, step)) => step < next.step,
             None => is_new && !is_register(key) && (next.stage == Stage::Vacant || !key.starts_with(&own)),
         });
+        if !is_new {
+            // Any proposal of this step supersedes the earlier steps.
+            records.extend(outdated.drain(..).map(|key| (key, None)));
+        }
         self.write(records).await?;
         let has_won = *self.state(topic)? == *next;
-        if has_won {
+        if has_won && !outdated.is_empty() {
             // Otherwise, the next change removes them.
             let _ = self.write(outdated.into_iter().map(|key| (key, None)).collect()).await;
         }

@@ -16,7 +16,7 @@ use crate::inventory::State;
 
 /// A broker answers the requests of a connection one after another, and a commit waits for its replicas. Many groups
 /// therefore need several connections: one for each `PER_CONNECTION` groups, up to a maximum.
-const PER_CONNECTION: usize = 64;
+const PER_CONNECTION: usize = 16;
 const CONNECTIONS_MAX: usize = 32;
 /// The maximum number of groups that are written at the same time, for each coordinator.
 const WRITING_MAX: usize = 512;
@@ -24,17 +24,18 @@ const WRITING_MAX: usize = 512;
 /// The receipts that the target has not stored.
 type Unstored = BTreeMap<Partition, Receipt>;
 
-/// Performs all actions, and updates the decisions with the results.
+/// Performs all actions, and updates the decisions with the results. `more` keeps the further clients between rounds.
 pub(super) async fn write(
     target: &Cluster,
+    more: &mut Vec<Cluster>,
     decisions: &mut [Decision],
     memories: &mut BTreeMap<String, GroupSyncState>,
 ) {
     let has_work = |decision: &Decision| decision.rows.iter().any(|row| row.action.is_some());
     let count = decisions.iter().filter(|decision| has_work(decision)).count();
-    let more = (1..count.div_ceil(PER_CONNECTION).min(CONNECTIONS_MAX))
-        .map(|_| Cluster::new(target.config().clone()).with_permit_of(target));
-    let clients: Vec<Cluster> = more.chain([target.clone()]).collect();
+    let needed = count.div_ceil(PER_CONNECTION).min(CONNECTIONS_MAX).saturating_sub(1);
+    more.resize_with(needed.max(more.len()), || Cluster::new(target.config().clone()).with_permit_of(target));
+    let clients: Vec<&Cluster> = [target].into_iter().chain(&*more).collect();
     let lost: BTreeMap<i32, OnceLock<ClusterError>> =
         decisions.iter().map(|one| (one.target.0, OnceLock::new())).collect();
     for decision in decisions.iter().filter(|decision| has_work(decision)) {

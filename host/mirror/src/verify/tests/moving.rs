@@ -374,7 +374,14 @@ fn verified_as(state: State, adjust: impl FnOnce(&mut Job)) -> PartitionReport {
         let target = LogStatus::of(&logs, Side::Target).await.unwrap();
         let source = LogStatus::of(&logs, Side::Source).await.unwrap();
         let partition = Partition { topic: "t".to_owned(), index: 0 };
-        let mut job = Job { partition, stood: Both { source, target }, permits, saved: None, from: None };
+        let mut job = Job {
+            partition,
+            stood: Both { source, target },
+            permits,
+            saved: None,
+            from: None,
+            promoted_at: None,
+        };
         adjust(&mut job);
         compare(&shared, &logs, job).await
     })

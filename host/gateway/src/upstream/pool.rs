@@ -1,0 +1,127 @@
+//! A client's connections to one cluster: that to the broker of its port, and after a switch those to its leaders and coordinators.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use tokio::sync::oneshot;
+use verbatim_client::cluster::Broker;
+use verbatim_net::client::{ClientError, Security};
+use verbatim_switch::KeyType;
+
+use super::expected::{Expected, Queue};
+use super::{Upstream, closed};
+use crate::detours;
+
+/// The time after which one of several connections is closed. Its broker would do so later, and thus end all of them.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+const COORDINATORS_MAX: usize = 256;
+
+/// A group or a transactional id.
+pub(crate) type Coordinated = (KeyType, String);
+
+pub(crate) struct Pool<'a> {
+    /// The broker that the client has chosen.
+    pub(crate) home: Broker,
+    /// The time that its writes may still wait for detours.
+    pub(crate) patience: Duration,
+    security: Security,
+    greeting: Option<Bytes>,
+    queue: Queue<'a>,
+    open: BTreeMap<i32, Upstream<'a>>,
+    /// The coordinators that the client takes its broker for.
+    coordinators: BTreeMap<Coordinated, Broker>,
+}
+
+impl<'a> Pool<'a> {
+    pub(crate) fn new(home: Broker, security: Security, greeting: Option<Bytes>, queue: Queue<'a>) -> Self {
+        let (open, coordinators) = Default::default();
+        Self { home, patience: detours::PATIENCE, security, greeting, queue, open, coordinators }
+    }
+
+    pub(crate) fn set_security(&mut self, security: Security) {
+        self.open.values_mut().for_each(|upstream| upstream.security = security.clone());
+        self.security = security;
+    }
+
+    /// Returns the connection to a broker, which is opened if necessary.
+    pub(crate) async fn to(&mut self, broker: &Broker) -> Result<&mut Upstream<'a>, ClientError> {
+        if !self.open.contains_key(&broker.id) {
+            let opened = Upstream::open(
+                broker.clone(),
+                self.security.clone(),
+                self.greeting.clone(),
+                self.queue.clone(),
+            );
+            self.open.insert(broker.id, Box::pin(opened).await?);
+        }
+        self.open.get_mut(&broker.id).ok_or_else(|| closed("by the gateway"))
+    }
+
+    pub(crate) async fn at_home(&mut self) -> Result<&mut Upstream<'a>, ClientError> {
+        self.to(&self.home.clone()).await
+    }
+
+    /// Forwards the parts of a request, each to the broker with its id. All but the client's own must be connected.
+    pub(crate) async fn send(
+        &mut self,
+        parts: Vec<(i32, impl Buf)>,
+        expected: Expected<'a>,
+    ) -> Result<(), ClientError> {
+        for (node, _) in &parts {
+            self.connected(*node).await?.prepare().await?;
+        }
+        self.queue.send(expected).await.map_err(closed)?;
+        for (node, frame) in parts {
+            self.connected(node).await?.write(frame).await?;
+        }
+        Ok(())
+    }
+
+    async fn connected(&mut self, node: i32) -> Result<&mut Upstream<'a>, ClientError> {
+        if node == self.home.id && !self.open.contains_key(&node) {
+            return self.at_home().await;
+        }
+        self.open.get_mut(&node).ok_or_else(|| closed("by the gateway"))
+    }
+
+    /// Waits until all earlier requests are answered.
+    pub(crate) async fn catch_up(&mut self) {
+        let (sender, reached) = oneshot::channel();
+        // The next request notices a connection that has ended.
+        _ = self.queue.send(Expected::Reached(sender)).await;
+        _ = reached.await;
+    }
+
+    pub(crate) fn coordinator(&self, of: Option<&Coordinated>) -> Broker {
+        of.and_then(|of| self.coordinators.get(of)).unwrap_or(&self.home).clone()
+    }
+
+    pub(crate) fn set_coordinator(&mut self, of: Coordinated, broker: Broker) {
+        if self.coordinators.len() >= COORDINATORS_MAX {
+            self.coordinators.pop_first();
+        }
+        self.coordinators.insert(of, broker);
+    }
+
+    /// Closes the connections that are no longer used, once their requests are answered.
+    pub(crate) async fn retire_idle(&mut self) {
+        let Some(last) = self.open.values().map(|upstream| upstream.used).max() else { return };
+        let idle = self.open.extract_if(.., |_, upstream| upstream.used + IDLE_MAX < last);
+        for (node, upstream) in Vec::from_iter(idle) {
+            _ = self.queue.send(Expected::Retired(node, upstream.writer)).await;
+        }
+    }
+
+    /// Does the same for all.
+    pub(crate) async fn retire(self) {
+        for (node, upstream) in self.open {
+            _ = self.queue.send(Expected::Retired(node, upstream.writer)).await;
+        }
+    }
+
+    /// Ends the queue, and returns what keeps the connections open.
+    pub(crate) fn into_writers(self) -> Vec<verbatim_net::Writer> {
+        self.open.into_values().map(|upstream| upstream.writer).collect()
+    }
+}

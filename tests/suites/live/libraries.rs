@@ -1,0 +1,106 @@
+//! Libraries that cannot hide a new leader or coordinator move between clusters of two brokers, with their default settings.
+
+mod connect;
+mod routing;
+
+use self::connect::Connect;
+use crate::gateway_faults::application::Application;
+use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+use verbatim_tests::migration::PATIENCE;
+use verbatim_tests::migration::live::Plain;
+use verbatim_tests::{BesideLog as _, announce, bench, soak, tools, wait_for};
+
+/// The programs of `tools/defaults`.
+const LIBRARIES: [&str; 7] =
+    ["sarama", "kafka-go", "kafkajs", "kafka-python-2.0", "kafka-python", "aiokafka", "java-2.4"];
+const PARTITIONS: i32 = 4;
+
+#[test]
+fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
+    let found = LIBRARIES.map(|name| tools::find(&format!("defaults-{name}")));
+    let Some(programs) = found.into_iter().collect::<anyhow::Result<Option<Vec<_>>>>()? else {
+        return Ok(());
+    };
+    let Some(worker) = tools::find("connect-worker")? else { return Ok(()) };
+    let Some(mut site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(()) };
+    let broker = bench::client(site.active())?;
+    for topic in LIBRARIES.into_iter().chain([connect::TOPIC]) {
+        broker.create_topic(topic, PARTITIONS, &[])?;
+    }
+    // Its records have an old timestamp.
+    broker.create_topic(routing::TOPIC, PARTITIONS, &[("retention.ms", "-1")])?;
+    let started = LIBRARIES.iter().zip(programs).map(|(name, tool)| {
+        Application::start(name, Command::new(tool.program()).args([&site.gateway.bootstrap(), *name]))
+    });
+    let all = started.collect::<anyhow::Result<Vec<_>>>()?;
+    let connect = Connect::start(&worker, &site)?;
+    all.iter().try_for_each(wait_for_progress).context("before the first switch")?;
+    for number in 1..=if soak() { 8 } else { 2 } {
+        let command = site.migrate("--groups .* --yes")?;
+        let ended = connect.feed_during(|| site.end_switch(command))?;
+        announce(&format!("live: switch {number} has taken {} ms", ended.last("migration")?["pause_ms"]));
+        all.iter().try_for_each(wait_for_progress).with_context(|| format!("after switch {number}"))?;
+        routing::any_broker_serves_any_request(&site, PARTITIONS)?;
+        routing::a_large_fetch_has_no_epochs(&site)?;
+    }
+    all.iter().try_for_each(|one| one.send(0, "stop"))?;
+    connect.check()?;
+    routing::a_former_leader_gets_no_fetch(&site)?;
+    let faults = Vec::from_iter(all.iter().filter_map(|one| check(one).beside(one.name, || one.log()).err()));
+    ensure!(faults.is_empty(), "{faults:#?}");
+    Ok(())
+}
+
+/// Returns the rest of the lines that begin with this word.
+fn lines(application: &Application, kind: &str) -> anyhow::Result<Vec<String>> {
+    Ok(application.results()?.into_iter().filter(|(its, _)| its == kind).map(|(_, rest)| rest).collect())
+}
+
+/// Waits for further records of all partitions.
+fn wait_for_progress(application: &Application) -> anyhow::Result<()> {
+    let before = lines(application, "read")?.len();
+    let waited = wait_for("records", PATIENCE, || {
+        let errors = lines(application, "error")?;
+        ensure!(errors.is_empty(), "{errors:?}");
+        let read = lines(application, "read")?;
+        numbers(&read)?;
+        let has = |partition| read.iter().skip(before).any(|line| line.starts_with(&format!("{partition} ")));
+        Ok((0..PARTITIONS).all(has).then_some(()))
+    });
+    waited.context(application.name).beside(application.name, || application.log())
+}
+
+/// Checks that the only member of its group has read each record once and in order, without an error.
+fn check(application: &Application) -> anyhow::Result<()> {
+    let name = application.name;
+    let (written, read) = wait_for(&format!("last records of {name}"), PATIENCE, || {
+        let (written, read) = (lines(application, "wrote")?.pop(), lines(application, "read")?);
+        let written = written.map(|count| count.parse::<usize>()).transpose()?;
+        Ok(written.filter(|written| read.len() >= *written).map(|written| (written, read)))
+    })?;
+    let errors = lines(application, "error")?;
+    ensure!(errors.is_empty(), "{name}: {errors:?}");
+    let mut numbers = numbers(&read).context(name)?;
+    numbers.sort_unstable();
+    ensure!(numbers.into_iter().eq(0..written), "{name} has not read each of {written} records once");
+    announce(&format!("live: {name} has read {written} records once and in order"));
+    Ok(())
+}
+
+/// Returns the numbers that were read, which must rise in each partition.
+fn numbers(read: &[String]) -> anyhow::Result<Vec<usize>> {
+    let (mut last, mut numbers) = (BTreeMap::new(), Vec::new());
+    for line in read {
+        let (partition, number) = line.split_once(' ').context("no number")?;
+        let number: usize = number.parse()?;
+        if let Some(earlier) = last.insert(partition, number).filter(|earlier| *earlier >= number) {
+            let how = if numbers.contains(&number) { "again" } else { "for the first time" };
+            bail!("{number} was read {how} after {earlier} in partition {partition}");
+        }
+        numbers.push(number);
+    }
+    Ok(numbers)
+}

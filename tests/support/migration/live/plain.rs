@@ -1,0 +1,102 @@
+//! Two clusters without security behind one gateway, for clients with their default settings.
+
+use crate::distance::Line;
+use crate::gateway::Gateway;
+use crate::kafka::{Kafka, STEADY};
+use crate::migration::{Ended, Migrating, PATIENCE};
+use crate::{BesideLog as _, programs, wait_for};
+use anyhow::{Context as _, anyhow};
+use std::process::Command;
+use std::time::Duration;
+
+/// Spreads the coordinators over the brokers, and restores Kafka's delay of a group's first rebalance.
+const SETTINGS: [&str; 5] = [
+    "offsets.topic.num.partitions=4",
+    "offsets.topic.replication.factor=1",
+    "transaction.state.log.num.partitions=4",
+    "transaction.state.log.replication.factor=1",
+    "group.initial.rebalance.delay.ms=3000",
+];
+const OF_NEW: [&str; 2] = ["cluster.id=dGhlLW5ldy1jbHVzdGVyIQ", "2:node.id=3"];
+
+/// The running servers.
+pub struct Plain {
+    /// The gateway.
+    pub gateway: Gateway,
+    /// The old cluster and the new one.
+    pub clusters: [Kafka; 2],
+    /// Their addresses for the gateway and the command.
+    addresses: [String; 2],
+    _lines: [Option<Line>; 2],
+    has_moved: bool,
+}
+
+impl Plain {
+    /// Starts clusters at these round-trip times. A distant one has a single broker. Returns `None` if Kafka is missing.
+    pub fn start(brokers: usize, distances: [Duration; 2]) -> anyhow::Result<Option<Self>> {
+        Self::start_with(brokers, distances, &[])
+    }
+
+    /// Does the same with further settings of both clusters.
+    pub fn start_with(
+        brokers: usize,
+        [to_old, to_new]: [Duration; 2],
+        settings: &[&str],
+    ) -> anyhow::Result<Option<Self>> {
+        let (old, new) = std::thread::scope(|scope| {
+            let new = scope.spawn(|| cluster(brokers, to_new, &[settings, &OF_NEW].concat()));
+            (cluster(brokers, to_old, settings), new.join().unwrap_or_else(|_| Err(anyhow!("a panic"))))
+        });
+        let Some(((old, near), (new, far))) = old?.zip(new?) else { return Ok(None) };
+        let addresses = [(&old, &near), (&new, &far)].map(|(kafka, line)| {
+            line.as_ref().map_or_else(|| kafka.bootstrap(), |line| line.address().to_string())
+        });
+        let [source, target] = &addresses;
+        let gateway = Gateway::start_fixed(source, &["--target", target])?;
+        Ok(Some(Self { gateway, clusters: [old, new], addresses, _lines: [near, far], has_moved: false }))
+    }
+
+    /// Returns the cluster that the applications use.
+    pub fn active(&self) -> &Kafka {
+        let [old, new] = &self.clusters;
+        if self.has_moved { new } else { old }
+    }
+
+    /// Starts a migration of all topics to the other cluster, which logs its steps.
+    pub fn migrate(&self, options: &str) -> anyhow::Result<Migrating> {
+        let (mut command, [source, target]) = (Command::new(programs::verbatim()?), &self.addresses);
+        command.args([
+            "migrate", "--direct", "--live", "--source", source, "--target", target, "--topics", ".*",
+        ]);
+        command.args(options.split_whitespace()).args(self.has_moved.then_some("--back"));
+        command.env("VERBATIM_LOG", super::STEPS_LOGGED);
+        Migrating::start(command)
+    }
+
+    /// Moves all applications and their groups.
+    pub fn switch(&mut self) -> anyhow::Result<Ended> {
+        self.end_switch(self.migrate("--groups .* --yes")?)
+    }
+
+    /// Waits until this command has moved the applications.
+    pub fn end_switch(&mut self, mut command: Migrating) -> anyhow::Result<Ended> {
+        wait_for("end of the command", 5 * PATIENCE, || Ok((!command.is_running()).then_some(())))
+            .with_context(|| command.output())?;
+        let ended = command.end(0).beside("the gateway", || self.gateway.log())?;
+        self.has_moved = !self.has_moved;
+        Ok(ended)
+    }
+}
+
+fn cluster(
+    brokers: usize,
+    round_trip: Duration,
+    own: &[&str],
+) -> anyhow::Result<Option<(Kafka, Option<Line>)>> {
+    let settings = [STEADY, &SETTINGS, own].concat();
+    if round_trip.is_zero() {
+        return Ok(Kafka::start_with(brokers, &settings)?.map(|kafka| (kafka, None)));
+    }
+    let line = Line::bind(round_trip)?;
+    Ok(line.start_broker(&settings)?.map(|kafka| (kafka, Some(line))))
+}

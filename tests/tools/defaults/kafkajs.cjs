@@ -1,0 +1,33 @@
+// KafkaJS; see README.md.
+
+const { setTimeout } = require('node:timers/promises')
+const { Kafka, logLevel } = require('kafkajs')
+
+const [bootstrap, topic] = process.argv.slice(2)
+const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING })
+const fail = error => console.log('error', String(error).replaceAll('\n', ' '))
+let isStopped = false
+process.stdin.on('data', () => (isStopped = true))
+
+async function write() {
+  const producer = kafka.producer()
+  await producer.connect()
+  let count = 0
+  while (!isStopped) {
+    await producer.send({ topic, messages: [{ value: String(count++) }] })
+    await setTimeout(50)
+  }
+  console.log(`wrote ${count}`)
+}
+
+async function read() {
+  const consumer = kafka.consumer({ groupId: topic })
+  let joins = 0
+  consumer.on(consumer.events.GROUP_JOIN, () => joins++ > 0 && fail('it has joined its group again'))
+  consumer.on(consumer.events.CRASH, event => fail(event.payload.error))
+  await consumer.connect()
+  await consumer.subscribe({ topic, fromBeginning: true })
+  await consumer.run({ eachMessage: async ({ partition, message }) => console.log(`read ${partition} ${message.value}`) })
+}
+
+Promise.all([write(), read()]).catch(fail)
