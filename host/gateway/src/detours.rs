@@ -34,6 +34,10 @@ impl Detours {
 
     /// Waits until no write of this client to these partitions is on a detour, and takes that time from `patience`.
     pub(crate) async fn wait(&self, client_id: &str, partitions: &[(&str, i32)], patience: &mut Duration) {
+        // Each write asks, and there is rarely a detour.
+        if self.open().is_empty() {
+            return;
+        }
         let (keys, limit) = (self.keys(client_id, partitions), Instant::now() + *patience);
         let earlier =
             || self.open().iter().find(|(its, _)| !its.is_disjoint(&keys)).map(|(_, ended)| ended.clone());

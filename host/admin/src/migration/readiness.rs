@@ -17,7 +17,7 @@ use super::seen::Observations;
 use super::target::TargetStatus;
 use super::verification::{Verified, place};
 use super::write_intervals::QuietPolicy;
-use crate::offsets::{End, Ends, by_topic};
+use crate::offsets::{Ends, by_topic};
 
 const CHANGED: &str = "the source has changed";
 /// The time after its last write for which a producer is named as the reason of a wait.
@@ -251,10 +251,12 @@ impl Facts<'_> {
         unless(gone.map(|partition| format!("the source does not report {partition}")))
     }
 
-    /// Returns a partition whose copy has not reached one of its ends. One that the mirror does not know yet counts as reached.
-    pub(super) fn behind(&self, ends: &Ends, which: fn(&End) -> i64) -> Option<Partition> {
-        let mut copies = self.snapshot.partitions.iter().map(|one| (place(one), one.end));
-        copies.find(|(of, copied)| ends.get(of).is_some_and(|end| *copied < which(end))).map(|(of, _)| of)
+    /// Returns true if a copy has not reached its last stable offset. A partition that the mirror does not know yet counts as reached.
+    pub(super) fn are_behind(&self, ends: &Ends) -> bool {
+        self.snapshot
+            .partitions
+            .iter()
+            .any(|one| ends.get(&place(one)).is_some_and(|end| one.end < end.stable))
     }
 
     /// Checks that no copy has more records than the source had when the gateways stopped.

@@ -43,7 +43,7 @@ impl Machine {
         self.obstacle = facts.are_ready().and_then(|()| facts.are_unhindered()).err();
         if self.obstacle.is_some() {
             return (State::Draining, None);
-        } else if facts.behind(&ends, |end| end.stable).is_some() {
+        } else if facts.are_behind(&ends) {
             return (State::CatchingUp(ends, since), None);
         }
         let (took, hold) = (facts.now.saturating_duration_since(since), facts.hold.limit);
