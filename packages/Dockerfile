@@ -17,6 +17,8 @@ VOLUME ["/data"]
 ENV VERBATIM_DATA=/data
 ENV VERBATIM_LISTEN=PLAINTEXT://0.0.0.0:9092
 ENV VERBATIM_METRICS_LISTEN=127.0.0.1:9644
+# Lets the health check find a gateway too, whatever its port is.
+ENV VERBATIM_IN_IMAGE=1
 EXPOSE 9092
 HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["/verbatim", "health"]
 ENTRYPOINT ["/verbatim"]

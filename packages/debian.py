@@ -1,4 +1,4 @@
-"""A Debian package with the program and a service for systemd, built by dpkg-deb."""
+"""A Debian package with the program and two services for systemd, built by dpkg-deb."""
 
 import email.utils
 import gzip
@@ -28,8 +28,9 @@ Description: exact copies of Kafka topics
  offsets and leader epochs. Consumers move to the copy, and back, without
  translated offsets.
  .
- The package contains the command and a service, which stores the copies. To
- start it: systemctl enable --now verbatim
+ The package contains the command and two services: verbatim stores copies, and
+ verbatim-gateway forwards the clients of a cluster. To start one:
+ systemctl enable --now NAME
 """
 COPYRIGHT = """\
 Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
@@ -66,7 +67,7 @@ def build(program, folder):
         size = sum(path.stat().st_size for path in root.rglob("*") if path.is_file()) // 1024
         control = CONTROL.format(size=size, glibc=program.glibc, **values)
         write(root / "DEBIAN/control", control.encode(), 0o644)
-        write(root / "DEBIAN/conffiles", b"/etc/verbatim/verbatim.toml\n", 0o644)
+        write(root / "DEBIAN/conffiles", b"/etc/verbatim/gateway.toml\n/etc/verbatim/verbatim.toml\n", 0o644)
         for script in ("postinst", "prerm", "postrm"):
             write(root / "DEBIAN" / script, (FILES / script).read_bytes(), 0o755)
         for path in (root, *root.rglob("*")):
@@ -88,6 +89,8 @@ def contents_of(program, values):
         "usr/bin/verbatim": program.contents,
         "etc/verbatim/verbatim.toml": (FILES / "verbatim.toml").read_bytes(),
         "usr/lib/systemd/system/verbatim.service": (FILES / "verbatim.service").read_bytes(),
+        "etc/verbatim/gateway.toml": (FILES / "gateway.toml").read_bytes(),
+        "usr/lib/systemd/system/verbatim-gateway.service": (FILES / "verbatim-gateway.service").read_bytes(),
         "usr/share/doc/verbatim/copyright": COPYRIGHT.encode(),
     }
     completions = program.completions()

@@ -22,6 +22,13 @@ tests:
       - { series: 'verbatim_module_swaps_total{instance="a", module="m", outcome="rolled-back-by-itself"}', values: 1x30 }
       - { series: 'process_open_fds{job="verbatim", instance="a"}', values: 50x30 }
       - { series: 'process_max_fds{job="verbatim", instance="a"}', values: 100x30 }
+      # A switch that succeeds, a provisional lease, and refusals that end.
+      - { series: 'verbatim_gateway_lease_seconds{instance="g"}', values: 29x18 2 0 29x10 }
+      - { series: 'verbatim_gateway_hold_seconds{instance="g"}', values: 0x19 7 0x10 }
+      - { series: 'verbatim_gateway_holds_total{instance="g", outcome="switched"}', values: 0x19 1x11 }
+      - { series: 'verbatim_gateway_holds_total{instance="g", outcome="fell-back"}', values: 1x30 }
+      - { series: 'verbatim_gateway_refusals_total{instance="g", module="m"}', values: 0x15 5x15 }
+      - { series: 'verbatim_gateway_refused_connections_total{instance="g"}', values: 3x30 }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: [] }
 
@@ -39,12 +46,19 @@ tests:
       - { series: 'verbatim_module_swaps_total{instance="a", module="m", outcome="rolled-back-by-itself"}', values: 0x10 1x20 }
       - { series: 'process_open_fds{job="verbatim", instance="a"}', values: 95x30 }
       - { series: 'process_max_fds{job="verbatim", instance="a"}', values: 100x30 }
+      - { series: 'verbatim_gateway_lease_seconds{instance="g"}', values: 0x30 }
+      - { series: 'verbatim_gateway_hold_seconds{instance="g"}', values: 0x19 25+60x10 }
+      - { series: 'verbatim_gateway_holds_total{instance="g", outcome="fell-back"}', values: 0x10 1x20 }
+      - { series: 'verbatim_gateway_refusals_total{instance="g", module="m"}', values: 0+1x30 }
+      - { series: 'verbatim_gateway_refused_connections_total{instance="g"}', values: 0x17 1x13 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="BrokerUnreachable"}', value: 1 }
           - { labels: '{alertname="FilesRunOut"}', value: 1 }
+          - { labels: '{alertname="GatewayRefusesConnections"}', value: 1 }
+          - { labels: '{alertname="GatewayStopped"}', value: 1 }
           - { labels: '{alertname="MirrorLag"}', value: 1 }
           - { labels: '{alertname="MirrorStopped"}', value: 1 }
           - { labels: '{alertname="ModuleFails"}', value: 1 }
@@ -52,6 +66,9 @@ tests:
           - { labels: '{alertname="PartitionOffline"}', value: 1 }
           - { labels: '{alertname="PartitionUnderReplicated"}', value: 1 }
           - { labels: '{alertname="ProblemsReported"}', value: 1 }
+          - { labels: '{alertname="RuleRefuses"}', value: 1 }
+          - { labels: '{alertname="SwitchFellBack"}', value: 1 }
+          - { labels: '{alertname="SwitchHangs"}', value: 1 }
           - { labels: '{alertname="VerbatimDown"}', value: 1 }
     alert_rule_test:
       - alertname: MirrorStopped

@@ -1,7 +1,7 @@
-//! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with the rule `json-schema`, and
+//! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls` or with the rule `json-schema`, and
 //! `kroxylicious` without a filter. The part `switch` compares a gateway with `--target` before and after a switch.
 //! The values are 1 KiB of JSON, and latency is measured at 1,000 of them per second. The part `idle`
-//! measures the memory for connections.
+//! measures the memory for connections, without and with TLS.
 //!
 //! The routes take turns, and the first round only warms them up. Each figure is the median of the rounds, and ratios are formed
 //! within a round. `VERBATIM_PARTS` selects what runs beside `direct`, `VERBATIM_BENCH_ROUNDS` sets the number of measured rounds, and
@@ -13,20 +13,26 @@ use anyhow::{Context as _, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use verbatim_net::client::Security;
+use verbatim_net::{Reader, Writer};
 use verbatim_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use verbatim_protocol::{Request, request};
 use verbatim_tests::bench::{self, median};
 use verbatim_tests::client::Client;
 use verbatim_tests::gateway::{Gateway, free_ports};
+use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::Plain;
 use verbatim_tests::parts::is_selected;
+use verbatim_tests::run::Killed;
 use verbatim_tests::{run, tools, wait_for, workspace};
 
 const BROKER: &[&str] =
@@ -66,13 +72,17 @@ struct Transfer {
     proxy_seconds_per_gb: f64,
 }
 
-/// A program that is killed when it is dropped.
-struct Running(Child);
+/// Returns the folder with the certificates.
+fn certificates() -> PathBuf {
+    workspace().join("target/bench/certificates")
+}
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        _ = self.0.kill().and_then(|()| self.0.wait());
-    }
+/// Starts a gateway whose clients use TLS. Its own connections have none.
+fn with_tls(kafka: &Kafka, options: &[&str]) -> anyhow::Result<Gateway> {
+    let file = certificates().join("listener.properties");
+    fs::write(&file, format!("ssl.keystore.location={}\n", certificates().join("server.pem").display()))?;
+    let own = ["--listen", "SSL://127.0.0.1:0", "--listener-config", &file.to_string_lossy()];
+    Gateway::start(&kafka.bootstrap(), &[&own, options].concat())
 }
 
 fn main() -> anyhow::Result<()> {
@@ -80,14 +90,21 @@ fn main() -> anyhow::Result<()> {
     let (rounds, percent) = (setting("VERBATIM_BENCH_ROUNDS", 3)?, setting("VERBATIM_BENCH_PERCENT", 100)?);
     ensure!(rounds > 0 && percent > 0, "VERBATIM_BENCH_ROUNDS and VERBATIM_BENCH_PERCENT must be at least 1");
     let Some(kafka) = Kafka::start_with(1, &[STEADY, BROKER].concat())? else { return Ok(()) };
+    fs::create_dir_all(certificates())?;
+    make_authority(&certificates())?;
     let routes = compare(&kafka, rounds, percent)?;
     let switching = is_selected("switch").then(|| around_switch(rounds, percent)).transpose()?;
-    let idle = is_selected("idle").then(|| idle(&kafka, CONNECTIONS * percent / 100)).transpose()?;
+    let idle =
+        |has_tls| is_selected("idle").then(|| idle(&kafka, CONNECTIONS * percent / 100, has_tls)).transpose();
+    let (idle, idle_tls) = (idle(false)?, idle(true)?);
     let folder = workspace().join("target/bench");
     fs::create_dir_all(&folder)?;
     Ok(fs::write(
         folder.join("gateway.json"),
-        format!("{:#}\n", json!({ "routes": routes, "switch": switching, "idle": idle })),
+        format!(
+            "{:#}\n",
+            json!({ "routes": routes, "switch": switching, "idle": idle, "idle_tls": idle_tls })
+        ),
     )?)
 }
 
@@ -97,6 +114,8 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     let mut routes = vec![route("direct", kafka.bootstrap().parse()?, None)];
     let own = ["gateway", "json-schema"].into_iter().filter(|name| is_selected(name));
     routes.extend(own.map(|name| route(name, gateway.address(), Some(gateway.process()))));
+    let secured = is_selected("tls").then(|| with_tls(kafka, &[])).transpose()?;
+    routes.extend(secured.iter().map(|one| route("tls", one.address(), Some(one.process()))));
     let peer = if is_selected("kroxylicious") { kroxylicious(kafka)? } else { None };
     routes
         .extend(peer.iter().map(|(address, running)| route("kroxylicious", *address, Some(running.0.id()))));
@@ -165,26 +184,27 @@ fn deploy(gateway: &Gateway, broker: &Client, topic: &str) -> anyhow::Result<()>
     bench::delete_topic(broker, topic)
 }
 
-fn kroxylicious(kafka: &Kafka) -> anyhow::Result<Option<(SocketAddr, Running)>> {
+fn kroxylicious(kafka: &Kafka) -> anyhow::Result<Option<(SocketAddr, Killed)>> {
     let Some(tool) = tools::for_part("Kroxylicious", || tools::find("kroxylicious-unfiltered"))? else {
         return Ok(None);
     };
     let address = free_ports()?;
     let running =
-        Running(Command::new(tool.program()).args([kafka.bootstrap(), address.to_string()]).spawn()?);
+        Killed(Command::new(tool.program()).args([kafka.bootstrap(), address.to_string()]).spawn()?);
     wait_for("start of Kroxylicious", PATIENCE, || Ok(TcpStream::connect(address).ok()))?;
     Ok(Some((address, running)))
 }
 
 /// The program `tools/gateway/Measure.java`.
 struct Clients {
-    java: Running,
+    java: Killed,
     percent: u64,
 }
 
 impl Clients {
     fn start(percent: u64) -> anyhow::Result<Self> {
         let mut java = Command::new("java");
+        java.arg(format!("-Dauthority={}", certificates().join("ca.pem").display()));
         java.args([
             "-XX:+UseSerialGC",
             "-cp",
@@ -192,7 +212,7 @@ impl Clients {
             "tests/tools/gateway/Measure.java",
         ]);
         java.current_dir(workspace()).stdin(Stdio::piped()).stdout(Stdio::piped());
-        Ok(Self { java: Running(java.spawn()?), percent })
+        Ok(Self { java: Killed(java.spawn()?), percent })
     }
 
     fn measure(&mut self, route: &Route) -> anyhow::Result<Round> {
@@ -252,7 +272,7 @@ fn print_table(routes: &[Route]) {
 }
 
 /// Measures a new gateway without rules, whose clients each have their connection to the broker.
-fn idle(kafka: &Kafka, wanted: u64) -> anyhow::Result<Value> {
+fn idle(kafka: &Kafka, wanted: u64, has_tls: bool) -> anyhow::Result<Value> {
     let files = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: files, maximum: files })?;
     let count = files.map_or(wanted, |files| wanted.min(files.saturating_sub(OTHER_FILES) / 2));
@@ -261,29 +281,43 @@ fn idle(kafka: &Kafka, wanted: u64) -> anyhow::Result<Value> {
     }
     bench::delete_topic(&bench::client(kafka)?, "__verbatim_gateway")?;
     thread::sleep(Duration::from_secs(2));
-    let mut gateway = Gateway::start(&kafka.bootstrap(), &["--connections-max", &count.to_string()])?;
+    let (options, runtime) = (["--connections-max", &count.to_string()], tokio::runtime::Runtime::new()?);
+    let mut gateway =
+        if has_tls { with_tls(kafka, &options) } else { Gateway::start(&kafka.bootstrap(), &options) }?;
+    let security = if has_tls { trusting(&certificates())? } else { Security::default() };
     let (address, before_kib) = (gateway.broker(1)?, gateway.status_kib("VmRSS")?);
-    let held = (0..count).map(|_| connect(address)).collect::<anyhow::Result<Vec<_>>>()?;
+    let held = (0..count)
+        .map(|_| runtime.block_on(connect(address, &security)))
+        .collect::<anyhow::Result<Vec<_>>>()?;
     thread::sleep(Duration::from_secs(2));
     let held_kib = gateway.status_kib("VmRSS")?;
     let open = fs::read_dir(format!("/proc/{}/fd", gateway.process()))?.count();
     ensure!(open > 2 * held.len(), "the gateway has only {open} open files");
     let (mib, each) = (held_kib / 1_024, held_kib.saturating_sub(before_kib) * 1_024 / count);
     println!(
-        "\n{count} idle connections: {mib} MiB, {} MiB without them, {each} bytes each",
+        "\n{count} idle connections, TLS: {has_tls}: {mib} MiB, {} MiB without them, {each} bytes each",
         before_kib / 1_024
     );
     gateway.stop()?;
     Ok(json!({ "connections": count, "before_kib": before_kib, "held_kib": held_kib }))
 }
 
-fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
-    let (mut stream, mut length) = (TcpStream::connect(address)?, [0; 4]);
-    stream.set_read_timeout(Some(PATIENCE))?;
+fn trusting(folder: &Path) -> anyhow::Result<Security> {
+    let file = folder.join("client.properties");
+    fs::write(
+        &file,
+        format!("security.protocol=SSL\nssl.ca.location={}\n", folder.join("ca.pem").display()),
+    )?;
+    Ok(Security::read(&file)?)
+}
+
+async fn connect(address: SocketAddr, security: &Security) -> anyhow::Result<(Reader, Writer)> {
+    let (mut reader, mut writer) = security.open(&address.to_string()).await?;
     for request in [Request::from(ApiVersionsRequest::default()), MetadataRequest::default().into()] {
-        stream.write_all(&request::encode(2, 0, Some("idle"), &request)?)?;
-        stream.read_exact(&mut length)?;
-        stream.read_exact(&mut vec![0; usize::try_from(i32::from_be_bytes(length))?])?;
+        writer.write_all(&request::encode(2, 0, Some("idle"), &request)?).await?;
+        writer.flush().await?;
+        let length = tokio::time::timeout(PATIENCE, reader.read_i32()).await??;
+        reader.read_exact(&mut vec![0; usize::try_from(length)?]).await?;
     }
-    Ok(stream)
+    Ok((reader, writer))
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod applications;
+mod balancers;
 mod connections;
 mod deployments;
 mod foreign;
@@ -24,6 +25,7 @@ const FIRST: &[(&str, Check)] = &[
     ("addresses", addresses::no_response_has_one_of_a_broker),
     ("bad-requests", connections::a_bad_request_closes_only_its_connection),
     ("slow-consumer", connections::stalled_consumers_delay_nobody),
+    ("balancers", balancers::only_named_ones_tell_the_clients),
     ("options", operation::bad_options_are_explained),
     ("shutdown", operation::requests_in_flight_are_answered),
     ("monitoring", operation::a_configured_gateway_shows_its_work),

@@ -7,9 +7,10 @@ use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
+use verbatim_tests::gateway::free_ports;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::{programs, run, skipped, tools, wait_for, workspace};
 
@@ -74,8 +75,9 @@ fn dpkg_installs_and_removes_the_debian_package() -> anyhow::Result<()> {
     let mut install = isolated("sh");
     install.arg(script).arg(package.folder.path());
     install.args([free_address()?.to_string(), free_address()?.to_string()]);
+    install.args([free_ports()?.port().to_string(), free_address()?.to_string()]);
     let printed = run::run(&mut install, b"")?.success()?;
-    ensure!(printed.contains(DEMONSTRATED) && printed.contains("\nhealthy: "), "{printed}");
+    ensure!(printed.contains(DEMONSTRATED) && printed.contains("\nhealthy: gateway: ok"), "{printed}");
     Ok(())
 }
 
@@ -98,18 +100,11 @@ fn the_image_runs_as_its_settings_say() -> anyhow::Result<()> {
     ensure!(down.status.code() == Some(1) && down.stdout.starts_with("unhealthy: "), "{down}");
     let default = image.setting("/Cmd")?;
     let mut host = image.command(&default.iter().map(String::as_str).collect::<Vec<_>>())?;
-    let mut host = host.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    let mut host = Container(host.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
     let healthy = wait_for("healthy host", Duration::from_secs(60), || {
-        ensure!(host.try_wait()?.is_none(), "the host ended");
+        ensure!(host.0.try_wait()?.is_none(), "the host ended");
         Ok(Some(check()?).filter(|found| found.status.success()))
     });
-    // The host is the child of `unshare`. It has another user and would therefore outlive it.
-    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", host.id()))?;
-    for child in children.split_whitespace() {
-        let child = Pid::from_raw(child.parse()?).context("no process id")?;
-        kill_process(child, Signal::KILL)?;
-    }
-    host.wait()?;
     let healthy = healthy?;
     ensure!(healthy.stdout.starts_with("healthy: ") && healthy.stdout.ends_with(": ok\n"), "{healthy}");
     ensure!(fs::read_dir(image.root.join("data"))?.count() > 0, "the host has written nothing to /data");
@@ -134,13 +129,13 @@ fn the_health_check_needs_only_one_of_the_addresses() -> anyhow::Result<()> {
 }
 
 /// A folder with a new package.
-struct Package {
+pub(crate) struct Package {
     folder: TempDir,
 }
 
 impl Package {
     /// Builds a package. Returns `None` if Python is missing.
-    fn build(kind: &str) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn build(kind: &str) -> anyhow::Result<Option<Self>> {
         let Some(python) = tools::find("python3")? else { return Ok(None) };
         let folder = tempfile::Builder::new().prefix("verbatim-package-").tempdir()?;
         let mut build = Command::new(python.program());
@@ -160,15 +155,15 @@ impl Package {
 }
 
 /// The unpacked files and the settings of a container image.
-struct Image {
-    root: PathBuf,
+pub(crate) struct Image {
+    pub(crate) root: PathBuf,
     /// Free ports for `VERBATIM_LISTEN` and `VERBATIM_METRICS_LISTEN`.
     ports: (u16, u16),
     settings: serde_json::Value,
 }
 
 impl Image {
-    fn unpack(package: &Package) -> anyhow::Result<Self> {
+    pub(crate) fn unpack(package: &Package) -> anyhow::Result<Self> {
         package.shell("mkdir image root && tar -xf verbatim-*-image.tar -C image")?;
         let folder = package.folder.path();
         let read = |path: &str| {
@@ -187,7 +182,7 @@ impl Image {
     }
 
     /// Returns a list of texts in the settings.
-    fn setting(&self, pointer: &str) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn setting(&self, pointer: &str) -> anyhow::Result<Vec<String>> {
         let found = self.settings.pointer(pointer).with_context(|| format!("no {pointer}"))?;
         Ok(serde_json::from_value(found.clone())?)
     }
@@ -214,15 +209,42 @@ impl Image {
     }
 }
 
+/// A running [`isolated`] command. The program is its child, which has another user and would therefore outlive it.
+pub(crate) struct Container(pub(crate) Child);
+
+impl Container {
+    pub(crate) fn stop(&mut self) -> anyhow::Result<ExitStatus> {
+        self.end(Signal::TERM)
+    }
+
+    fn end(&mut self, signal: Signal) -> anyhow::Result<ExitStatus> {
+        if let Some(status) = self.0.try_wait()? {
+            return Ok(status);
+        }
+        for child in
+            fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.0.id()))?.split_whitespace()
+        {
+            kill_process(Pid::from_raw(child.parse()?).context("no process id")?, signal)?;
+        }
+        run::wait(&mut self.0, Duration::from_secs(60))
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        _ = self.end(Signal::KILL);
+    }
+}
+
 /// Returns a command that runs with its own mounts and processes, which end with it.
-fn isolated(program: &str) -> Command {
+pub(crate) fn isolated(program: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--pid", "--fork", "--kill-child", program]);
     command
 }
 
 /// Returns true if this user may isolate programs. Otherwise, announces that the test is skipped.
-fn has_namespaces() -> anyhow::Result<bool> {
+pub(crate) fn has_namespaces() -> anyhow::Result<bool> {
     if tools::find("unshare")?.is_none() {
         return Ok(false);
     }

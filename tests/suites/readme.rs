@@ -6,9 +6,10 @@ mod options;
 use anyhow::{Context, ensure};
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 use verbatim_tests::host::free_address;
+use verbatim_tests::run::Killed;
 use verbatim_tests::{programs, run, tools, wait_for, workspace};
 
 /// The page with the output of the demo, and the text before it.
@@ -166,15 +167,4 @@ fn path_with(program: &Path) -> std::ffi::OsString {
     let folder = program.parent().unwrap_or(program).as_os_str().to_owned();
     let rest = std::env::var_os("PATH").unwrap_or_default();
     [folder, rest].join(std::ffi::OsStr::new(":"))
-}
-
-/// A program that is killed when it is dropped.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        // The program may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }

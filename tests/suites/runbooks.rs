@@ -1,5 +1,6 @@
 //! Executes the commands in `docs/runbooks` and in the guides to migrations, and compares their output and exit codes with the pages.
 
+pub(crate) mod page;
 mod transcript;
 
 use anyhow::{Context, ensure};
@@ -152,8 +153,6 @@ impl Site {
             .replace("10.0.0.5:9092", &self.home.address().to_string())
             .replace("/var/lib/verbatim", &self.home.data().display().to_string())
             .replace(".sh ", " ");
-        let (own, tools) = (programs::profile_folder()?, workspace().join("target/tools/bin"));
-        let path = format!("{}:{}:{}", own.display(), tools.display(), std::env::var("PATH")?);
-        run::run(Command::new("sh").args(["-c", &command]).env("PATH", path), b"")
+        page::run_shell(&command)
     }
 }

@@ -25,6 +25,7 @@ pub struct Gateway {
     process: Process,
     started: Started,
     log: NamedTempFile,
+    has_tls_page: bool,
 }
 
 /// The line that a gateway prints when it serves clients.
@@ -71,7 +72,13 @@ impl Gateway {
         command.args(["--output", "json"]).stdin(Stdio::null());
         let log = NamedTempFile::with_prefix("verbatim-gateway-")?;
         let (process, started) = spawn(&mut command, &log)?;
-        Ok(Self { command, process, started, log })
+        Ok(Self { command, process, started, log, has_tls_page: false })
+    }
+
+    /// Returns it for a gateway with `--metrics-config`, whose pages curl reads.
+    #[must_use]
+    pub fn with_tls_page(self) -> Self {
+        Self { has_tls_page: true, ..self }
     }
 
     /// Starts a stopped or killed gateway with the same arguments.
@@ -122,10 +129,17 @@ impl Gateway {
     /// Fails if the gateway does not respond.
     pub fn get(&self, path: &str) -> anyhow::Result<(u16, String)> {
         let address = self.metrics_address()?;
-        let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-        stream.read_to_string(&mut response)?;
+        let mut response = String::new();
+        if self.has_tls_page {
+            let url = format!("https://{address}{path}");
+            response =
+                run::run(Command::new("curl").args(["-ski", "--noproxy", "*", &url]), b"")?.success()?;
+        } else {
+            let mut stream = TcpStream::connect(address)?;
+            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+            stream.read_to_string(&mut response)?;
+        }
         let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("{path}: {response}"))?;
         Ok((head.split(' ').nth(1).context("no status")?.parse()?, body.to_owned()))
     }

@@ -58,6 +58,8 @@ pub const STEADY: &[&str] = &["broker.session.timeout.ms=60000", "transaction.ma
 #[derive(Debug)]
 pub struct Kafka {
     server: Tool,
+    storage: Tool,
+    settings: Vec<String>,
     brokers: Vec<Broker>,
     folder: TempDir,
 }
@@ -138,8 +140,14 @@ impl Kafka {
         };
         let brokers = (1..=brokers).map(broker).collect::<anyhow::Result<Vec<_>>>()?;
         brokers.first().into_iter().for_each(|first| known(first.address));
-        let mut kafka = Self { server, brokers, folder };
-        kafka.format(&storage, settings, data)?;
+        let mut kafka = Self {
+            server,
+            storage,
+            settings: settings.iter().map(ToString::to_string).collect(),
+            brokers,
+            folder,
+        };
+        kafka.format(0, data)?;
         let ids = 1..=kafka.brokers.len();
         ids.clone().try_for_each(|id| kafka.spawn(id))?;
         ids.clone().try_for_each(|id| kafka.wait_until_ready(id))?;
@@ -254,6 +262,18 @@ impl Kafka {
         self.wait_until_ready(id)
     }
 
+    /// Starts a further broker with the same settings, and returns its address.
+    ///
+    /// # Errors
+    /// Fails with the broker's log if it does not start.
+    pub fn add_broker(&mut self) -> anyhow::Result<SocketAddr> {
+        let (others, address) = (self.brokers.len(), free_address()?);
+        self.brokers.push(Broker { id: others + 1, address, controller: None, child: None });
+        self.format(others, None)?;
+        self.start_again(others + 1)?;
+        self.wait_until_known().map(|()| address)
+    }
+
     /// Restarts the only broker without the files of a partition, whose topic keeps its id.
     ///
     /// # Errors
@@ -281,8 +301,10 @@ impl Kafka {
         self.folder.path().join(format!("broker-{id}.properties"))
     }
 
-    fn format(&self, storage: &Tool, settings: &[&str], data: Option<&Data>) -> anyhow::Result<()> {
-        for broker in &self.brokers {
+    /// Prepares the brokers after this number of others.
+    fn format(&self, others: usize, data: Option<&Data>) -> anyhow::Result<()> {
+        let (storage, settings) = (&self.storage, &Vec::from_iter(self.settings.iter().map(String::as_str)));
+        for broker in self.brokers.iter().skip(others) {
             fs::write(self.properties_of(broker.id), self.properties(broker, settings)?)?;
         }
         if let Some(data) = data {
@@ -300,7 +322,7 @@ impl Kafka {
                 fs::read_to_string(&meta)?.replace(CLUSTER_ID, cluster.unwrap_or(CLUSTER_ID)),
             )?)
         };
-        self.brokers.iter().try_for_each(format)
+        self.brokers.iter().skip(others).try_for_each(format)
     }
 
     fn properties(&self, broker: &Broker, settings: &[&str]) -> anyhow::Result<String> {

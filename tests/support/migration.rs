@@ -89,6 +89,17 @@ impl Clusters {
         Ok(old?.zip(new?).map(|(old, new)| Self { old, new, folder }))
     }
 
+    /// Starts one broker each, with common settings and with further ones for the new cluster.
+    ///
+    /// # Errors
+    /// Fails if a broker does not start.
+    pub fn start_with(settings: &[&str], of_new: &[&str]) -> anyhow::Result<Option<Self>> {
+        let (old, new) =
+            (Target::start(1, settings, None)?, Target::start(1, &[settings, of_new].concat(), None)?);
+        let folder = TempDir::new()?;
+        Ok(old.zip(new).map(|(old, new)| Self { old, new, folder }))
+    }
+
     /// Returns the folder in which the commands run.
     pub fn folder(&self) -> &Path {
         self.folder.path()

@@ -157,3 +157,15 @@ fn drain(source: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
 fn text(output: JoinHandle<Vec<u8>>) -> String {
     String::from_utf8_lossy(&output.join().unwrap_or_default()).into_owned()
 }
+
+/// A program that is killed when it is dropped.
+#[derive(Debug)]
+pub struct Killed(pub Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // The program may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

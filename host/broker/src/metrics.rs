@@ -25,6 +25,8 @@ pub use verbatim_monitor::{
 };
 use verbatim_monitor::{Health, Site};
 
+#[doc(hidden)]
+pub use self::collect::write_process;
 pub use self::families::FAMILIES;
 
 // The names of earlier releases.

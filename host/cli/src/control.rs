@@ -109,6 +109,8 @@ pub(super) enum Operation {
     Leave,
     /// Only checks that the host can leave.
     CheckLeave,
+    /// Asks a gateway whether it forwards requests.
+    Readiness,
 }
 
 /// The end of a shadow period.

@@ -1,6 +1,7 @@
 //! `verbatim gateway`: forwards the clients of a cluster until it receives SIGTERM, SIGINT or SIGHUP.
 
 mod options;
+mod recovery;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +14,6 @@ use serde::Serialize;
 use verbatim_admin::connect::{Side, reach};
 use verbatim_gateway::{Config, Gateway as Running};
 use verbatim_modules::Modules;
-use verbatim_protocol::names::first_of;
 
 use super::budgets::Budgets;
 use super::client::GlobalOptions;
@@ -32,12 +32,18 @@ const END_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Gateway {
     #[command(flatten)]
     options: GatewayOptions,
-    /// Only check the options and their files, and that each cluster lets the gateway log in; open no port and create no topic
+    /// Only check the options and their files, and that each cluster lets the gateway log in; open no port and create no topic. With --fail-over-from, only tell what is lost
     #[arg(long)]
     dry_run: bool,
     /// After a loss in the topic __verbatim_gateway, let gateways serve again with the rules that are left; this command itself exits
     #[arg(long, conflicts_with = "dry_run")]
     accept_lost_state: bool,
+    /// Give up this cluster of the gateways because it is lost, tell what is lost, and let them serve the other one; this command itself exits
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "accept_lost_state")]
+    fail_over_from: Option<String>,
+    /// For a fail-over without the reports of all gateways: the most records that one partition can have lost
+    #[arg(long, value_name = "N", requires = "fail_over_from")]
+    lost_records_max: Option<u32>,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -58,7 +64,10 @@ impl Gateway {
         let settings = options.config(cluster.cluster())?;
         let mut modules = self.budgets.or(budgets).config(None)?;
         if self.accept_lost_state {
-            return super::block_on(accept_loss(&settings, output));
+            return super::block_on(recovery::accept_loss(&settings, output));
+        } else if let Some(lost) = &self.fail_over_from {
+            let lost = (lost.as_str(), self.lost_records_max);
+            return super::block_on(recovery::fail_over(&settings, lost, self.dry_run, output));
         }
         modules.cache = super::module::cache().filter(|_| !self.dry_run);
         let modules = Arc::new(Modules::open(&modules)?);
@@ -82,20 +91,6 @@ async fn check(config: &Config, output: Output) -> anyhow::Result<()> {
     output.write("checked", &serde_json::json!({ "started": false }), || text.to_owned())
 }
 
-async fn accept_loss(config: &Config, output: Output) -> anyhow::Result<()> {
-    reach(&config.cluster.own, Side::CLUSTER).await?;
-    let (cluster, topics) =
-        verbatim_gateway::accept_loss(config).await.context("cannot accept the lost state")?;
-    let rules = match topics.len() {
-        0 => "no topic has a rule".to_owned(),
-        count => format!("only these topics have rules: {}", first_of(&topics, count)),
-    };
-    let text = format!(
-        "gateways may serve {cluster} again, and {rules}; start one for it that no client can reach, deploy any missing rules, and then start the others"
-    );
-    output.write("accepted", &serde_json::json!({ "cluster": cluster, "topics": topics }), || text)
-}
-
 /// The description that is printed after the start.
 #[derive(Serialize)]
 struct Started {
@@ -104,7 +99,10 @@ struct Started {
     cluster: String,
     /// The port for each broker id.
     brokers: BTreeMap<i32, u16>,
-    /// The same for the further ids of the other cluster.
+    /// The pattern of their host names, if they share a port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker_names: Option<String>,
+    /// The port for each further id of the other cluster.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     other_brokers: BTreeMap<i32, u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,6 +119,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
     let connections_max = config.limits.connections_max;
+    let broker_names = config.broker_names.as_ref().map(ToString::to_string);
     let starting = async {
         // After a live migration, this cluster may have gone.
         if config.target.is_none() {
@@ -135,9 +134,8 @@ async fn serve(
     let (listen, metrics_listen, brokers) =
         (gateway.local_addr(), gateway.metrics_addr(), BTreeMap::from_iter(gateway.ports()));
     let served = async {
-        let control =
-            Control::of_gateway(listen.port(), remote, operations::of_gateway(modules, gateway.topics()))
-                .await?;
+        let handler = operations::of_gateway(modules, gateway.topics(), gateway.readiness());
+        let control = Control::of_gateway(listen.port(), remote, handler).await?;
         let started = Started {
             version: crate::VERSION,
             listen,
@@ -148,6 +146,7 @@ async fn serve(
                 .filter(|(id, _)| !brokers.contains_key(id))
                 .collect(),
             brokers,
+            broker_names,
             metrics_listen,
             control_listen: control.remote,
         };
@@ -166,11 +165,13 @@ async fn serve(
 
 impl Started {
     fn line(&self) -> String {
-        let brokers = self.brokers.iter().map(|(id, port)| format!("broker {id} on port {port}"));
-        let later = self
-            .other_brokers
-            .iter()
-            .map(|(id, port)| format!("broker {id} of the other cluster on port {port}"));
+        let place = |id: &i32, port| match &self.broker_names {
+            Some(pattern) => format!("as {}", pattern.replace("{id}", &id.to_string())),
+            None => format!("on port {port}"),
+        };
+        let brokers = self.brokers.iter().map(|(id, port)| format!("broker {id} {}", place(id, port)));
+        let later = self.other_brokers.iter();
+        let later = later.map(|(id, port)| format!("broker {id} of the other cluster {}", place(id, port)));
         let others = [("metrics", self.metrics_listen), ("control", self.control_listen)];
         let others = others.into_iter().filter_map(|(name, address)| Some(format!("{name} {}", address?)));
         let parts = Vec::from_iter(brokers.chain(later).chain(others)).join(", ");

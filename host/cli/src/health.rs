@@ -1,4 +1,4 @@
-//! `verbatim health`: checks a running host, for container runtimes and scripts.
+//! `verbatim health`: checks a running host or gateway, for container runtimes and scripts.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -13,6 +13,7 @@ use verbatim_admin::connect::{Bootstrap, CONNECT_MAX, Side, connect};
 use verbatim_net::client::Security;
 
 use super::Usage;
+use super::control::client::{gateway_readiness, port};
 use super::output::Output;
 use super::serve::{ServeOptions, parse_listeners};
 use super::values::address::listening;
@@ -32,7 +33,10 @@ pub(super) struct Health {
     /// --metrics-listen [default: 127.0.0.1:9092]
     #[arg(long, env = "VERBATIM_LISTEN", value_name = "[NAME://]HOST:PORT")]
     listen: Vec<String>,
-    /// Also require that all partitions are online; needs --metrics-listen
+    /// Port of a gateway on this machine, as in its --listen, to check instead of a host
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    gateway: Option<u16>,
+    /// Also require that all partitions are online, which needs --metrics-listen, or that the gateway forwards requests
     #[arg(long)]
     ready: bool,
 }
@@ -41,11 +45,18 @@ pub(super) struct Health {
 #[derive(Serialize)]
 struct Checked {
     healthy: bool,
-    address: SocketAddr,
+    address: String,
     reason: String,
 }
 
 impl Health {
+    /// Checks a gateway. Returns `None` if a host is meant.
+    pub(super) fn of_gateway(&self, output: Output) -> anyhow::Result<Option<ExitCode>> {
+        let Some(found) = gateway_readiness(self.gateway) else { return Ok(None) };
+        let found = found.map(|(is_ready, reason)| (is_ready || !self.ready, reason.trim_end().to_owned()));
+        report("gateway".to_owned(), found, output).map(Some)
+    }
+
     pub(super) fn run(
         self,
         file: &ServeOptions,
@@ -72,14 +83,22 @@ impl Health {
                 None => connected(address, security).await,
             }
         });
-        let (healthy, reason) = found.unwrap_or_else(|error| (false, format!("{error:#}")));
-        let checked = Checked { healthy, address, reason };
-        output.write("health", &checked, || {
-            let state = if healthy { "healthy" } else { "unhealthy" };
-            format!("{state}: {address}: {}", checked.reason.lines().collect::<Vec<_>>().join("; "))
-        })?;
-        Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        report(address.to_string(), found, output)
     }
+}
+
+fn report(
+    address: String,
+    found: anyhow::Result<(bool, String)>,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let (healthy, reason) = found.unwrap_or_else(|error| (false, format!("{error:#}")));
+    let checked = Checked { healthy, address, reason };
+    output.write("health", &checked, || {
+        let state = if healthy { "healthy" } else { "unhealthy" };
+        format!("{state}: {}: {}", checked.address, checked.reason.lines().collect::<Vec<_>>().join("; "))
+    })?;
+    Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the address at which a host on this machine can be reached if it listens on this one.

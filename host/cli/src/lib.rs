@@ -95,10 +95,10 @@ enum Command {
     /// The cluster is that of --bootstrap-server, and --command-config has the gateway's own login. Clients connect to --listen instead
     /// of the cluster. `verbatim module deploy --gateway PORT` adds a rule.
     Gateway(Box<gateway::Gateway>),
-    /// Check that a host on this machine works
+    /// Check that a host or a gateway on this machine works
     ///
     /// The exit code is 0 if it does, and 1 otherwise. With the configuration file and environment variables of the
-    /// host, the command finds it without options.
+    /// host, the command finds it without options. In the container image, it also finds a gateway.
     Health(health::Health),
     /// Create, describe, list or delete topics
     #[command(subcommand)]
@@ -154,6 +154,12 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         _ => "info",
     };
     logging::start(log_format, level)?;
+    // A probe must not fail because of a login that it does not use.
+    if let Command::Health(health) = &cli.command
+        && let Some(code) = health.of_gateway(output)?
+    {
+        return Ok(code);
+    }
     let address = cli.bootstrap_server.or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
     let properties = cli.command_config.or(settings.command_config);

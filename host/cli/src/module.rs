@@ -1,13 +1,14 @@
 //! `verbatim module`: creates, builds, inspects, exports, tests and measures modules, and deploys them to a running host or gateway.
 
 use std::borrow::Cow;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use anyhow::Context as _;
 use clap::Subcommand;
 use verbatim_admin::connect::Bootstrap;
-use verbatim_engine::{Compiler, Inspection, Module as Loaded};
+use verbatim_engine::{Compiler, Inspection, MAX_MODULE_LEN, Module as Loaded};
 
 use super::budgets::Budgets;
 use super::output::Output;
@@ -99,10 +100,31 @@ impl Module {
     }
 }
 
-/// Reads the bytes of a module from a file or from this program.
+/// Reads the bytes of a module from a file, from this program or from stdin.
 fn read(file: &Path) -> Result<Cow<'static, [u8]>, Usage> {
-    verbatim_modules::read(file)
-        .map_err(|error| Usage(format!("cannot read the module, file=`{}`: {error}", file.display())))
+    let read = if is_stdin(file) {
+        read_stdin(MAX_MODULE_LEN).map(Cow::Owned)
+    } else {
+        verbatim_modules::read(file)
+    };
+    read.map_err(|error| Usage(format!("cannot read the module, file=`{}`: {error}", file.display())))
+}
+
+fn is_stdin(file: &Path) -> bool {
+    file == Path::new("-")
+}
+
+/// Reads stdin, which is the only way into a container without a shell.
+fn read_stdin(bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    io::stdin().lock().take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    match bytes.len() {
+        0 => {
+            Err(io::Error::other("stdin is empty; `kubectl exec` and `docker exec` pass it on only with -i"))
+        }
+        length if length > bytes_max => Err(io::Error::other(format!("it has more than {bytes_max} bytes"))),
+        _ => Ok(bytes),
+    }
 }
 
 /// Compiles and checks a module that was read from this file.

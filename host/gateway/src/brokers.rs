@@ -1,7 +1,11 @@
 //! The brokers of the cluster, and the port on which the gateway stands for each. Those of two clusters share a port if they share an id.
+//!
+//! With [`BrokerNames`], all brokers have the bootstrap port.
 
+mod names;
 mod slots;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,6 +18,7 @@ use tokio::sync::mpsc;
 use verbatim_broker::Listener;
 use verbatim_client::cluster::Broker;
 
+pub use self::names::BrokerNames;
 pub(crate) use self::slots::Slots;
 use crate::config::Role;
 
@@ -24,10 +29,20 @@ const BACKLOG: u32 = 1_024;
 /// Takes the socket of each port. A simulation has none.
 type Sockets = Option<mpsc::UnboundedSender<TcpListener>>;
 
+/// The broker that a client has asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Entrance {
+    Bootstrap,
+    Port(u16),
+    /// By the id in a server name.
+    Name(i32),
+}
+
 pub(crate) struct Brokers {
     pub(crate) bootstrap: SocketAddr,
-    /// The host that clients are told.
+    /// The host of the bootstrap address, which is also that of brokers without names.
     pub(crate) host: String,
+    pub(crate) names: Option<BrokerNames>,
     /// The difference between the advertised ports and the real ones.
     shift: i32,
     /// True if the operating system chooses the ports.
@@ -57,20 +72,26 @@ struct Node {
 pub(crate) struct BrokerStatus {
     pub(crate) id: i32,
     address: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     pub(crate) port: Option<u16>,
     pub(crate) is_running: bool,
 }
 
 impl Brokers {
     /// Opens the bootstrap port. Those for brokers follow later.
-    pub(crate) fn listen(listener: &Listener, sockets: Sockets) -> anyhow::Result<Self> {
+    pub(crate) fn listen(
+        listener: &Listener,
+        names: Option<BrokerNames>,
+        sockets: Sockets,
+    ) -> anyhow::Result<Self> {
         let given = listener.address;
         let bootstrap = open(given, &sockets)
             .with_context(|| format!("cannot listen: choose another address, listen=`{given}`"))?;
         let (host, port) =
             listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
         let (shift, has_any_ports) = (i32::from(port) - i32::from(given.port()), given.port() == 0);
-        Ok(Self { bootstrap, host, shift, has_any_ports, sockets, state: Mutex::default() })
+        Ok(Self { bootstrap, host, names, shift, has_any_ports, sockets, state: Mutex::default() })
     }
 
     /// Takes over the running brokers of a cluster.
@@ -125,6 +146,10 @@ impl Brokers {
         if let Some(port) = state.ports.get(&slot) {
             return Ok(*port);
         }
+        if self.names.is_some() {
+            state.ports.insert(slot, self.bootstrap.port());
+            return Ok(self.bootstrap.port());
+        }
         let port = if self.has_any_ports { Some(0) } else { self.bootstrap.port().checked_add(slot) };
         let mut address = self.bootstrap;
         address.set_port(port.filter(|port| self.shifted(*port).is_some()).context("ports end at 65535")?);
@@ -152,10 +177,24 @@ impl Brokers {
         port.and_then(|port| self.shifted(port)).unwrap_or(0)
     }
 
-    /// Returns the broker for which a port stands.
-    pub(crate) fn behind(&self, role: Role, port: u16) -> Option<Broker> {
+    /// Returns the host that a client is told for a broker.
+    pub(crate) fn host_of(&self, id: i32) -> Cow<'_, str> {
+        self.names.as_ref().map_or(Cow::Borrowed(&self.host), |names| names.of(id).into())
+    }
+
+    /// Returns true if either cluster has named this broker within a day.
+    pub(crate) fn has(&self, id: i32) -> bool {
+        self.state().seen.contains_key(&id)
+    }
+
+    /// Returns the broker for which a port or a name stands.
+    pub(crate) fn behind(&self, role: Role, entrance: Entrance) -> Option<Broker> {
         let state = self.state();
-        let id = *state.slots.get(state.ports.iter().find(|(_, its)| **its == port)?.0)?;
+        let id = match entrance {
+            Entrance::Bootstrap => return None,
+            Entrance::Port(port) => *state.slots.get(state.ports.iter().find(|(_, its)| **its == port)?.0)?,
+            Entrance::Name(id) => id,
+        };
         Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
     }
 
@@ -198,6 +237,7 @@ impl Brokers {
             state.seen.keys().map(|id| (id, state.nodes.get(&(role, *id)))).map(|(id, node)| BrokerStatus {
                 id: *id,
                 address: node.map(|node| node.address.clone()),
+                name: self.names.as_ref().map(|names| names.of(*id)),
                 port: slots::slot_of(&state.slots, *id).and_then(|slot| state.ports.get(&slot).copied()),
                 is_running: node.is_some_and(|node| node.is_running),
             });

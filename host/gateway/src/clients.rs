@@ -27,6 +27,10 @@ impl Clients {
         self.lock().keys().cloned().collect()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.lock().len()
+    }
+
     /// Returns a login of each principal.
     pub(crate) fn identities(&self) -> BTreeMap<String, Arc<Identity>> {
         self.lock()

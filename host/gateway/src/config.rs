@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use verbatim_broker::Listener;
 use verbatim_client::cluster::ClusterConfig;
-use verbatim_net::server::{self, Protection};
+use verbatim_net::server::{self, Balancers, Protection};
 
+use crate::brokers::BrokerNames;
 use crate::logins::Logins;
 
 /// How a gateway and its clients reach a cluster.
@@ -24,6 +25,10 @@ pub struct Config {
     pub target: Option<Access>,
     /// The address for `bootstrap.servers`. The brokers get the ports after it, or any free ones if its port is 0.
     pub listener: Listener,
+    /// The host names of the brokers, if they share the port of the listener.
+    pub broker_names: Option<BrokerNames>,
+    /// The load balancers that send the addresses of their clients.
+    pub balancers: Balancers,
     /// The limits for clients.
     pub limits: server::Config,
     /// The address of the metrics and the status page.

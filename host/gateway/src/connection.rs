@@ -1,5 +1,6 @@
 //! Serves a client: one half forwards its requests to a broker, and the other half passes on the responses.
 
+mod entrance;
 mod forwarding;
 mod hidden;
 mod responding;
@@ -24,9 +25,12 @@ impl Relay for Shared {
         requests: Requests<'a, Self>,
         responses: Responses<'a, Self>,
     ) -> Result<(), Closed> {
+        let entrance =
+            Box::pin(entrance::find(self, requests.port(), requests.server_name(), requests.host()));
+        let entrance = entrance.await;
         let (queue, expected) = mpsc::channel(self.limits.in_flight_requests_per_connection_max);
         let ((unanswered, mut answered), (report, broken)) = (mpsc::channel(1), oneshot::channel());
-        let mut forwarder = Forwarder::new(self, requests, queue, unanswered);
+        let mut forwarder = Forwarder::new(self, requests, entrance, queue, unanswered);
         let mut responding = std::pin::pin!(responding::respond(self, responses, expected, report));
         let forwarded = tokio::select! {
             biased;

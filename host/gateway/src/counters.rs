@@ -1,7 +1,9 @@
 //! The counters behind the metrics.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[derive(Default)]
 pub(crate) struct Counter(AtomicU64);
@@ -27,9 +29,15 @@ pub(crate) struct Counters {
     pub(crate) accepted: Counter,
     pub(crate) changed: Counter,
     pub(crate) refused: Counter,
+    refusals: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Counters {
+    /// Returns the number of batches that each module has refused.
+    pub(crate) fn refusals(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn connections(&self) -> u64 {
         let closed = self.closed.get();
         self.opened.get().saturating_sub(closed)

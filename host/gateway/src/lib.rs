@@ -2,7 +2,7 @@
 //! `verbatim`, and no library for other programs.
 //!
 //! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
-//! - `brokers` gives each broker a port, and `versions` decides which requests are offered.
+//! - `brokers` gives each broker a port or a host name, and `versions` decides which requests are offered.
 //! - `produce` applies the `rules`, which the `follower` takes from the `table` that all gateways of a cluster share.
 //! - `withheld` keeps clients from changing the topic of that table.
 //! - `deployments` writes to that table on behalf of the `module` commands.
@@ -16,12 +16,15 @@ mod continued;
 mod counters;
 mod deployments;
 mod detours;
+mod ends;
 mod follower;
 mod logins;
 mod monitor;
 mod parts;
 mod problems;
 mod produce;
+mod recovery;
+mod repeats;
 mod rules;
 mod shared;
 mod side;
@@ -41,31 +44,22 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use verbatim_modules::{Modules, Topics};
-use verbatim_monitor::Endpoint;
+use verbatim_monitor::{Endpoint, Health, Site as _};
 use verbatim_net::server::{Server, Simulated};
-use verbatim_switch::{Participant, Site};
+use verbatim_switch::Participant;
+pub use verbatim_switch::{FailedOver, Losses};
 
+pub use brokers::BrokerNames;
 use brokers::Brokers;
 pub use config::{Access, Config};
 use deployments::Deployments;
 use follower::Follower;
 pub use logins::Logins;
+pub use recovery::{Recovered, accept_loss, fail_over};
 use shared::Shared;
-use table::Table;
 
 /// The time for which a gateway tries to tell the others that it has ended.
 const LEAVE_MAX: Duration = Duration::from_secs(3);
-
-/// Lets gateways serve a cluster whose topic has lost records. Returns its addresses, and the topics that still have rules.
-///
-/// # Errors
-/// A cluster or its topic of the gateways cannot be used.
-pub async fn accept_loss(config: &Config) -> anyhow::Result<(String, Vec<String>)> {
-    let open = |access: &Access| Site::new(&side::own_config(&access.own));
-    let (bootstrap, target) = (open(&config.cluster), config.target.as_ref().map(open));
-    let site = bootstrap.accept_loss(target.as_ref()).await?;
-    Ok((site.address(), Table::new(site.settings(0).unwrap_or_default()).topics().into_keys().collect()))
-}
 
 /// A running gateway.
 pub struct Gateway {
@@ -100,7 +94,12 @@ impl Gateway {
     ) -> anyhow::Result<Self> {
         let (mut server, (opened, sockets)) =
             (Server::new(config.limits.clone())?, mpsc::unbounded_channel());
-        let brokers = Brokers::listen(&config.listener, simulated.is_none().then_some(opened))?;
+        let brokers = Brokers::listen(
+            &config.listener,
+            config.broker_names.take(),
+            simulated.is_none().then_some(opened),
+        )?;
+        server.trust(std::mem::take(&mut config.balancers));
         if let Some(clients) = simulated {
             server.serve_simulated(clients);
         }
@@ -185,6 +184,12 @@ impl Gateway {
         move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
     }
 
+    /// Returns a function that tells whether the gateway forwards requests.
+    pub fn readiness(&self) -> impl Fn() -> Health + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.ready()
+    }
+
     /// Stops reading requests, and passes on the responses to those in flight.
     pub async fn shutdown(mut self) {
         self.shared.is_serving.send_replace(false);
@@ -195,6 +200,8 @@ impl Gateway {
             tracing::warn!(
                 "cannot tell the other gateways: the next deployment will wait for this gateway's lease to end"
             );
+            // A fail-over reports it if this fails too.
+            _ = tokio::time::timeout(LEAVE_MAX, self.shared.switch.leave_last_report()).await;
         }
         if let Some(endpoint) = self.endpoint {
             endpoint.end().await;

@@ -46,6 +46,9 @@ pub(crate) async fn judge(
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
     shared.counters.refused.add(judged.refused.batches.len() - earlier);
+    for module in judged.refused_by.drain(..) {
+        *shared.counters.refusals().entry(module).or_default() += 1;
+    }
     if judged.request.acks != 0 {
         Box::pin(recognize_retries(shared, era, &mut judged.refused)).await;
         judged.sequences = Sequences::of(&judged.request, &judged.refused, &judged.rules);

@@ -1,19 +1,17 @@
 //! The rules in force.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
 use verbatim_modules::forwarded::{Refusal, Selection};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
+use crate::repeats::Repeats;
 use crate::table::{Missing, Table};
 
-/// The minimum time between two lines in the log about one reason of a topic's refusals, and the most reasons in this time.
+/// The minimum time between two lines in the log about one reason of a topic's refusals.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-const REASONS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Rules {
@@ -23,7 +21,7 @@ pub(crate) struct Rules {
 pub(crate) struct TopicRules {
     /// The modules, or the error of all writes.
     pub(crate) selection: Result<Selection, Refusal>,
-    logged: Mutex<BTreeMap<(i16, String), Instant>>,
+    logged: Repeats<(i16, String)>,
 }
 
 impl Rules {
@@ -45,7 +43,9 @@ impl Rules {
             table.topics().into_iter().map(|(topic, properties)| (topic, select(properties))).chain([own]);
         Self {
             topics: topics
-                .map(|(topic, selection)| (topic, TopicRules { selection, logged: Mutex::default() }))
+                .map(|(topic, selection)| {
+                    (topic, TopicRules { selection, logged: Repeats::new(LOG_INTERVAL) })
+                })
                 .collect(),
         }
     }
@@ -62,12 +62,7 @@ impl TopicRules {
 
     fn is_due(&self, refusal: &Refusal) -> bool {
         // Offsets and sizes do not make another reason.
-        let reason = (refusal.code, refusal.text.replace(|one: char| one.is_ascii_digit(), ""));
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
-        let is_due = logged.len() < REASONS_MAX && !logged.contains_key(&reason);
-        logged.extend(is_due.then(|| (reason, Instant::now())));
-        is_due
+        self.logged.is_due((refusal.code, refusal.text.replace(|one: char| one.is_ascii_digit(), "")))
     }
 }
 
@@ -77,10 +72,10 @@ mod tests {
 
     #[test]
     fn the_first_refusal_of_each_reason_is_logged() {
-        let rules = TopicRules { selection: Err(Refusal::retriable("")), logged: Mutex::default() };
+        let rules = TopicRules { selection: Err(Refusal::retriable("")), logged: Repeats::new(LOG_INTERVAL) };
         let due = ["record 1 has no id", "record 27 has no id", "record 1 is not JSON"];
         assert_eq!(due.map(|text| rules.is_due(&Refusal::retriable(text))), [true, false, true]);
         let many = (0..100).filter(|length| rules.is_due(&Refusal::retriable("x".repeat(*length))));
-        assert_eq!(many.count(), REASONS_MAX - 2);
+        assert_eq!(many.count(), crate::repeats::SUBJECTS_MAX - 2);
     }
 }

@@ -1,6 +1,7 @@
 //! The parts that the connections and tasks of a gateway share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use verbatim_modules::Modules;
@@ -15,8 +16,12 @@ use crate::continued::Continued;
 use crate::counters::Counters;
 use crate::detours::Detours;
 use crate::problems::Problems;
+use crate::repeats::Repeats;
 use crate::rules::Rules;
 use crate::side::Side;
+
+/// The minimum time between two lines in the log about one server name.
+const NAME_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Shared {
     /// Names the gateway in the messages of commands.
@@ -34,6 +39,7 @@ pub(crate) struct Shared {
     pub(crate) rules: watch::Sender<Arc<Rules>>,
     pub(crate) counters: Counters,
     pub(crate) problems: Problems,
+    pub(crate) unknown_names: Repeats<Option<String>>,
     pub(crate) is_serving: watch::Sender<bool>,
 }
 
@@ -65,6 +71,7 @@ impl Shared {
             rules: watch::Sender::default(),
             counters: Counters::default(),
             problems: Problems::default(),
+            unknown_names: Repeats::new(NAME_INTERVAL),
             is_serving: watch::Sender::new(false),
         }
     }

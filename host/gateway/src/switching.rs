@@ -104,11 +104,14 @@ fn report_troubles(shared: &Shared) {
     let remedy = format!(
         "Restore the gateway's access to the topic {GATEWAYS_TOPIC} and, during a cut-over, to the copies. After 30 seconds without it, all writes stop."
     );
-    problems.set("route", failure.filter(|_| obstacle.is_none()).or(unsettled), &remedy);
+    let if_lost =
+        " If one of the two clusters is lost, run `verbatim gateway --fail-over-from` with its address.";
+    let if_lost = if shared.target.is_some() { if_lost } else { "" };
+    problems.set("route", failure.filter(|_| obstacle.is_none()).or(unsettled), &(remedy + if_lost));
     problems.set(
         "writes",
         obstacle.map(|why| shared.stopped(&why)),
-        "Remove the cause. The gateway keeps trying.",
+        &format!("Remove the cause. The gateway keeps trying.{if_lost}"),
     );
     problems.set(
         "registration",

@@ -25,6 +25,7 @@ mod promotion;
 pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod scratch;
+mod skipping;
 mod state_topic;
 pub(crate) mod store;
 pub(crate) mod transactions;

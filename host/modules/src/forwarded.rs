@@ -65,11 +65,13 @@ pub struct Refusal {
     pub code: i16,
     pub text: String,
     pub records: Vec<RefusedRecord>,
+    /// The name by which the topic selects the module that has refused the batch, or failed on it.
+    pub module: Option<String>,
 }
 
 impl Refusal {
     pub fn new(code: ErrorCode, text: impl Into<String>) -> Self {
-        Self { code: code.number(), text: text.into(), records: Vec::new() }
+        Self { code: code.number(), text: text.into(), records: Vec::new(), module: None }
     }
 
     /// Returns an error after which the producer tries again.
@@ -119,7 +121,7 @@ impl Admission {
         let rules = &write.selection.0;
         let (mut call, mut partition, mut plan) =
             (call(write), RemoteLog::new(rules, &write.partition), None);
-        for judge in judges.iter_mut() {
+        for (judge, name) in judges.iter_mut().zip(write.selection.names()) {
             let judged = match plan {
                 None => judge.judge(call, partition),
                 Some(plan) => judge.review(Judged { call, partition, verdict: Ok(plan) }),
@@ -130,7 +132,7 @@ impl Admission {
                 Ok(plan) => (judged.call, judged.partition, Some(plan)),
                 // A retry by the producer could be overtaken by its later batches.
                 Err(Denied::Failed(_)) if attempts > 1 => return self.ask(judges, write, attempts - 1),
-                Err(denied) => return Err(refusal(judge, &denied)),
+                Err(denied) => return Err(Refusal { module: Some(name.clone()), ..refusal(judge, &denied) }),
             };
         }
         match (plan.as_ref().map(|plan| plan.appends()), call.batches.as_slice()) {
@@ -215,6 +217,7 @@ fn refusal(judge: &SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
             code: refusal_code(refusal.reason).number,
             text: format!("{cause}, refused by {module}"),
             records: judge.refused_records(),
+            module: None,
         },
         Denied::Failed(Failure::Start { .. }) => Refusal::retriable(format!("{module}: {cause}")),
         Denied::Failed(_) => Refusal {

@@ -39,6 +39,7 @@ mod limiter;
 mod notices;
 mod pace;
 mod principal;
+mod proxied;
 mod reading;
 #[doc(hidden)]
 pub mod relay;
@@ -66,9 +67,11 @@ use self::account::{Budget, LOGIN_BYTES_MAX};
 pub use self::config::{Config, ConfigError};
 use self::connection::Handler;
 pub use self::event::{Event, InFlight, RefusedBy};
-use self::limiter::ConnectionLimiter;
+use self::limiter::{ConnectionLimiter, Ticket};
 use self::notices::Notices;
 pub use self::principal::Principal;
+#[doc(hidden)]
+pub use self::proxied::Balancers;
 pub use self::secured::{ListenerProperties, Protection, Protocol, ScramKeys, ScramMechanism};
 #[doc(hidden)]
 pub use self::stream::Simulated;
@@ -194,6 +197,7 @@ pub struct Server {
     /// See [`Self::replace_idle_connections`].
     replaced_after: Option<Duration>,
     simulated: Simulated,
+    balancers: Option<Balancers>,
 }
 
 impl Server {
@@ -212,6 +216,7 @@ impl Server {
             budget,
             replaced_after,
             simulated: mpsc::unbounded_channel().1,
+            balancers: None,
         })
     }
 
@@ -219,6 +224,12 @@ impl Server {
     #[doc(hidden)]
     pub fn serve_simulated(&mut self, connections: Simulated) {
         self.simulated = connections;
+    }
+
+    /// Takes the addresses of clients from the PROXY headers of these load balancers, and refuses such headers from others.
+    #[doc(hidden)]
+    pub fn trust(&mut self, balancers: Balancers) {
+        self.balancers = Some(balancers);
     }
 
     /// Lets a new connection that would be refused at [`Config::connections_max`] replace the one that has gone longest without a request,
@@ -282,9 +293,10 @@ impl Server {
         mut added: mpsc::UnboundedReceiver<TcpListener>,
         shutdown: impl Future<Output = ()>,
     ) {
-        let Self { mut listeners, protections, config, budget, replaced_after, mut simulated } = self;
+        let Self { mut listeners, protections, config, budget, replaced_after, mut simulated, balancers } =
+            self;
         let (stop, stopped) = watch::channel(false);
-        let shared = Arc::new(Shared::new(config, budget, protections, service));
+        let shared = Arc::new(Shared { balancers, ..Shared::new(config, budget, protections, service) });
         shared.limiter.replace_idle(replaced_after);
         let (mut connections, mut turn) = (JoinSet::new(), 0);
         tokio::pin!(shutdown);
@@ -342,13 +354,39 @@ struct Shared<S> {
     login_budget: Arc<Budget>,
     limiter: Arc<ConnectionLimiter>,
     notices: Notices,
+    /// `None` if the server does not know the PROXY protocol.
+    balancers: Option<Balancers>,
 }
 
-impl<S> Shared<S> {
+impl<S: Handler> Shared<S> {
     fn new(config: Config, budget: Arc<Budget>, protections: Vec<Protection>, service: Arc<S>) -> Self {
         let limiter = Arc::new(ConnectionLimiter::new(config.connections_max, config.connections_per_ip_max));
         let login_budget = Arc::new(Budget::new(LOGIN_BYTES_MAX));
-        Self { config, protections, service, budget, login_budget, limiter, notices: Notices::new() }
+        Self {
+            config,
+            protections,
+            service,
+            budget,
+            login_budget,
+            limiter,
+            notices: Notices::new(),
+            balancers: None,
+        }
+    }
+
+    fn is_balancer(&self, peer: SocketAddr) -> bool {
+        self.balancers.as_ref().is_some_and(|balancers| balancers.contains(peer.ip()))
+    }
+
+    /// Counts a connection, or reports its refusal. Only that of a client counts for its address.
+    fn enter(&self, peer: SocketAddr, is_client: bool, listener: usize) -> Option<Ticket> {
+        let entered = self.limiter.enter(is_client.then(|| peer.ip()), listener).inspect_err(|error| {
+            self.service.report(Event::Refused(RefusedBy::from(error)));
+            if let Some(unsaid) = self.notices.next() {
+                tracing::warn!(%peer, %error, unsaid, "connection refused");
+            }
+        });
+        entered.ok()
     }
 }
 
@@ -385,16 +423,7 @@ fn admit_connection<S: Handler>(
     stopped: watch::Receiver<bool>,
 ) {
     let peer = client.peer;
-    let ticket = match shared.limiter.enter(peer.ip(), client.listener) {
-        Ok(ticket) => ticket,
-        Err(error) => {
-            shared.service.report(Event::Refused(RefusedBy::from(&error)));
-            if let Some(unsaid) = shared.notices.next() {
-                tracing::warn!(%peer, %error, unsaid, "connection refused");
-            }
-            return;
-        }
-    };
+    let Some(ticket) = shared.enter(peer, !shared.is_balancer(peer), client.listener) else { return };
     if let Stream::Tcp(stream) = &stream {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
@@ -403,7 +432,13 @@ fn admit_connection<S: Handler>(
             tracing::debug!(%peer, %error, "SO_KEEPALIVE could not be set");
         }
     }
-    connections.spawn(connection::serve(Arc::clone(shared), stream, client, ticket, stopped));
+    let shared = Arc::clone(shared);
+    match stream {
+        Stream::Tcp(stream) if shared.balancers.is_some() => {
+            connections.spawn(proxied::serve(shared, stream, client, ticket, stopped))
+        }
+        stream => connections.spawn(connection::serve(shared, stream, client, ticket, stopped)),
+    };
 }
 
 async fn drain(mut connections: JoinSet<()>, drain_max: Duration) {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
 use verbatim_protocol::clock::now_ms;
 
+use crate::ends::Ends;
 use crate::handover::{Handover, Leader, Transactor};
 use crate::lock;
 use crate::route::Route;
@@ -33,6 +34,9 @@ pub struct Era {
     pub topic_ids: BTreeMap<u128, u128>,
     pub usage: Usage,
     pub stayed: Stayed,
+    pub ends: Ends,
+    /// True if it began with the loss of the former cluster.
+    pub is_forced: bool,
     /// The id of the cluster that the clients have left.
     pub(crate) source: Option<String>,
     /// True if this process has served an earlier era, and so needs no other machine's clock to tell the age of this one.
@@ -67,6 +71,8 @@ impl Era {
             topic_ids: handover.topic_ids.iter().map(|(real, known)| (*known, *real)).collect(),
             usage: Usage::new(Arc::clone(site)),
             stayed: Stayed::new(handover.stayed.clone()),
+            ends: Ends::default(),
+            is_forced: false,
             source: None,
             is_witnessed: false,
             begun: Instant::now(),
@@ -79,13 +85,14 @@ impl Era {
     }
 
     pub(crate) fn of(site: &Arc<Site>, route: &Route) -> anyhow::Result<Self> {
-        let handover = route
-            .arrival
-            .as_ref()
-            .map(|arrival| Handover::read(&site.store, &arrival.handover))
-            .transpose()?;
         let source = route.arrival.as_ref().map(|arrival| arrival.source.clone());
-        Ok(Self { source, ..Self::new(site, route.era, handover.unwrap_or_default()) })
+        let is_forced = route.arrival.as_ref().is_some_and(|arrival| arrival.is_forced);
+        Ok(Self { source, is_forced, ..Self::new(site, route.era, Self::handover_of(site, route)?) })
+    }
+
+    pub(crate) fn handover_of(site: &Site, route: &Route) -> anyhow::Result<Handover> {
+        let read = route.arrival.as_ref().map(|arrival| Handover::read(&site.store, &arrival.handover));
+        Ok(read.transpose()?.unwrap_or_default())
     }
 
     /// Returns the broker that has led a partition since the switch, as far as this process knows.

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::store::{BATCH_BYTES, Entry, Store, decode};
+use crate::store::Store;
 use crate::usage::Membership;
 
 /// The sequences of one producer, by topic and partition.
@@ -129,18 +128,10 @@ impl Handover {
     }
 
     pub(crate) fn read(store: &Store, prefix: &str) -> anyhow::Result<Self> {
-        let mut read: Self = decode(prefix, &Vec::from_iter(store.under(prefix).into_values()).concat())?;
+        let mut read: Self = store.whole(prefix)?;
         for one in read.transactors.values_mut().filter(|_| read.idle.is_none()) {
             one.sequences = read.sequences.remove(&one.at_client.id).unwrap_or_default();
         }
         Ok(read)
-    }
-
-    pub(crate) fn entries(&self, prefix: &str) -> anyhow::Result<Vec<Entry>> {
-        let whole = Bytes::from(serde_json::to_vec(self)?);
-        let pieces = whole.chunks(BATCH_BYTES).enumerate();
-        Ok(pieces
-            .map(|(number, piece)| (format!("{prefix}{number:06}"), Some(whole.slice_ref(piece))))
-            .collect())
     }
 }

@@ -6,17 +6,21 @@
 //!
 //! - [`CutOver`] is the command's part. It stops the clients, and writes the [`Handover`] that they need at the other cluster.
 //! - [`Participant`] is a gateway's part. It opens and closes the [`Gate`], moves the groups, and acts for a command that has died.
+//! - [`FailOver`] takes the place of a switch if one of the clusters is lost.
 //!
 //! The rules are in the same topic as the route, so this crate also has the only reader of that topic, and the only lease of a gateway.
 #![expect(missing_docs, reason = "only the crates of this workspace use it")]
 
 mod coordinators;
 mod cut_over;
+mod ends;
 mod era;
+mod fail_over;
 mod gate;
 mod groups;
 mod handover;
 mod identities;
+mod last_report;
 mod loss;
 pub mod mutant;
 mod participant;
@@ -37,13 +41,15 @@ mod usage;
 
 pub use coordinators::KeyType;
 pub use cut_over::{CutOver, Findings};
+pub use ends::Ends;
 pub use era::{Era, Settled};
+pub use fail_over::{FailOver, FailedOver, Losses};
 pub use gate::{Gate, LEASE, Pass, only_while};
 pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
 pub use handover::{Handover, Identity, Leader, Member, NextSequence, Transactor};
-pub use participant::{Applied, ApplyRules, Login, Participant, Presence, Troubles};
+pub use participant::{Applied, ApplyRules, Holds, Login, Participant, Presence, Troubles};
 pub use report::Client;
-pub use route::{Route, Stage};
+pub use route::{Route, Stage, Summary};
 pub use settings::Settings;
 pub use site::Site;
 pub use stayed::Stayed;

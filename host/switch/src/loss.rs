@@ -122,7 +122,9 @@ impl Site {
     /// Returns true if the clients use the other cluster, as far as the records of both tell.
     fn has_yielded_to(&self, other: &Self) -> anyhow::Result<bool> {
         let (ours, theirs, is_blank) = (self.route()?, other.route()?, self.store.content().is_blank());
-        let is_later = theirs.era > ours.era && theirs.stage != Stage::Left;
+        let is_later = theirs.era > ours.era
+            && theirs.stage != Stage::Left
+            && !ours.has_abandoned(theirs.arrival.as_ref());
         Ok(ours.stage == Stage::Left || is_later || is_blank && other.has_had_loss())
     }
 }

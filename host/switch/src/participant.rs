@@ -3,6 +3,8 @@
 mod arrival;
 mod checks;
 mod following;
+mod holds;
+mod outage;
 mod registration;
 
 use std::convert::Infallible;
@@ -21,13 +23,14 @@ use self::arrival::have_arrived;
 pub use self::checks::Login;
 pub use self::following::ApplyRules;
 use self::following::Following;
+pub use self::holds::Holds;
 pub use self::registration::Applied;
 use crate::era::Era;
 use crate::gate::Gate;
 use crate::handover::Handover;
 use crate::mutant::Mutant;
 use crate::report::{Checked, Client};
-use crate::route::Stage;
+use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::{groups, lock, settlement};
 
@@ -37,6 +40,8 @@ const BRISK: Duration = Duration::from_millis(50);
 const FAST: Duration = Duration::from_millis(15);
 /// The time after which the preparation of an attempt counts as abandoned.
 const PREPARING_MAX: Duration = Duration::from_secs(180);
+/// The time in which clusters that answer let a gateway end an attempt.
+const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 const FORGETTING_INTERVAL: Duration = Duration::from_secs(600);
 /// The intervals between two looks at the topic of the gateways itself, and at the topics of the former cluster.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,6 +59,7 @@ pub struct Participant {
     presence: Mutex<Presence>,
     checked: Mutex<Option<Checked>>,
     troubles: Mutex<Troubles>,
+    holds: Mutex<Holds>,
 }
 
 /// What only the gateway itself knows.
@@ -84,9 +90,20 @@ pub struct Troubles {
 impl Participant {
     /// Creates a closed gate for the gateway that messages call `address`. The clusters need [`Site::prepare`].
     pub fn new(address: String, first: Arc<Site>, second: Option<Arc<Site>>) -> Self {
-        let (has_served, presence, checked, troubles) = Default::default();
+        let (has_served, presence, checked, troubles, holds) = Default::default();
         let gate = Gate::new(Arc::new(Era::new(&first, 0, Handover::default())));
-        Self { gate, id: Uuid::new_v4(), address, first, second, has_served, presence, checked, troubles }
+        Self {
+            gate,
+            id: Uuid::new_v4(),
+            address,
+            first,
+            second,
+            has_served,
+            presence,
+            checked,
+            troubles,
+            holds,
+        }
     }
 
     /// Returns true if the clients use the second cluster in this era.
@@ -109,6 +126,10 @@ impl Participant {
 
     pub fn troubles(&self) -> Troubles {
         lock(&self.troubles).clone()
+    }
+
+    pub fn holds(&self) -> Holds {
+        lock(&self.holds).clone()
     }
 
     /// Returns the reason why the gateway has no lease.
@@ -187,6 +208,7 @@ impl Participant {
             never = self.limit_attempts(here, there) => never,
             never = self.keep_checking(here, there) => never,
             never = self.keep_watching(here) => never,
+            never = self.keep_guarding(here, there) => never,
             never = self.tend_eras() => never,
         }
     }
@@ -224,12 +246,28 @@ impl Participant {
             };
             let mut failure = None;
             if since.elapsed() > limit && !Mutant::EndlessHold.is_active() {
-                failure = settlement::settle(here, there, &route)
-                    .await
-                    .err()
-                    .map(|error| format!("the cut-over has not ended: {error:#}"));
+                let settled = tokio::select! {
+                    biased;
+                    settled = settlement::settle(here, there, &route) => settled,
+                    () = self.until_replaced(here, &route) => Ok(()),
+                };
+                failure = settled.err().map(|error| format!("the cut-over has not ended: {error:#}"));
             }
             lock(&self.troubles).unsettled = failure;
+        }
+    }
+
+    /// Reports an attempt that does not end, because requests to a frozen cluster can take minutes to fail.
+    async fn until_replaced(&self, here: &Site, route: &Route) {
+        let cluster =
+            if route.stage == Stage::Promoting { route.attempt.address.clone() } else { here.address() };
+        loop {
+            sleep(SETTLED_WITHIN).await;
+            if here.route().is_ok_and(|now| now.step != route.step) {
+                return;
+            }
+            let late = || format!("the cut-over has not ended: {cluster} does not answer");
+            lock(&self.troubles).unsettled.get_or_insert_with(late);
         }
     }
 
@@ -239,10 +277,12 @@ impl Participant {
             let tending = async {
                 groups::settle_all(&era, &self.id.simple().to_string()).await;
                 sleep(FORGETTING_INTERVAL).await;
+                era.ends.forget_old();
                 // The next round tries again.
                 _ = era.site.forget_old_uses().await;
                 if let Some(source) = &era.source {
-                    _ = era.site.store.write(&era.site.without_standby(source)).await;
+                    let outdated = [era.site.without_standby(source), era.site.without_last_reports(source)];
+                    _ = era.site.store.write(&outdated.concat()).await;
                 }
             };
             tokio::select! {

@@ -62,11 +62,29 @@ pub struct Client {
 impl Report {
     /// Guesses by the clocks of two machines that the gateway runs. If they differ, it may run nevertheless.
     pub(crate) fn is_recent(&self) -> bool {
-        Duration::from_millis(now_ms().abs_diff(self.at_ms)) < 3 * REPEATED
+        self.was_recent(now_ms())
+    }
+
+    fn was_recent(&self, at_ms: i64) -> bool {
+        Duration::from_millis(at_ms.abs_diff(self.at_ms)) < 3 * REPEATED
     }
 }
 
+/// Returns the id of the gateway whose report has this key.
+pub(crate) fn gateway_of(key: &str) -> &str {
+    key.strip_prefix(REPORTS).and_then(|rest| rest.split('/').next()).unwrap_or_default()
+}
+
 impl Site {
+    /// Returns the names of the gateways that seemed to run when the last report was written, by their ids.
+    pub(crate) fn latest_gateways(&self, era: u16) -> anyhow::Result<BTreeMap<String, String>> {
+        let reports = self.reports()?;
+        let last_ms = reports.values().map(|report| report.at_ms).max().unwrap_or(0);
+        let running =
+            reports.into_iter().filter(|(_, report)| report.era == era && report.was_recent(last_ms));
+        Ok(running.map(|(key, report)| (gateway_of(&key).to_owned(), report.address)).collect())
+    }
+
     /// Returns the reports by their keys.
     pub(crate) fn reports(&self) -> anyhow::Result<BTreeMap<String, Report>> {
         self.store

@@ -1,9 +1,14 @@
 //! The record that tells the gateways of a cluster what to do with their clients.
 
+mod timeline;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use verbatim_protocol::clock::now_ms;
 
+pub use self::timeline::Summary;
+pub(crate) use self::timeline::Timeline;
 use crate::site::Site;
 
 const REGISTER: &str = "switch/route/";
@@ -16,8 +21,13 @@ pub struct Route {
     pub stage: Stage,
     /// The switch with which this era began.
     pub(crate) arrival: Option<Arrival>,
+    #[serde(default)]
+    pub(crate) switched: Timeline,
     /// The last attempt to end it.
     pub(crate) attempt: Attempt,
+    /// The handover of an attempt whose target was lost in `Promoting`. The era that this target may have begun is void.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) abandoned: Option<String>,
 }
 
 /// The stages in their order. Anyone can take those before `Promoting` back.
@@ -58,20 +68,47 @@ pub(crate) struct Attempt {
     pub(crate) topics: BTreeSet<String>,
     pub(crate) era: u16,
     pub(crate) arrival: Option<Arrival>,
+    #[serde(default)]
+    pub(crate) timeline: Timeline,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Arrival {
-    /// The id of the cluster that was left, and the addresses by which gateways recognize it once it has gone.
+    /// The id of the cluster that was left, and the addresses by which gateways recognize it once it has gone. A fail-over may not know the id.
     pub(crate) source: String,
     pub(crate) addresses: BTreeSet<String>,
     /// The beginning of the handover's keys.
     pub(crate) handover: String,
+    /// True if that cluster was lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_forced: bool,
+}
+
+impl Stage {
+    pub const ALL: [Self; 6] =
+        [Self::Serving, Self::Preparing, Self::Draining, Self::Holding, Self::Promoting, Self::Left];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Preparing => "preparing",
+            Self::Draining => "draining",
+            Self::Holding => "holding",
+            Self::Promoting => "promoting",
+            Self::Left => "left",
+        }
+    }
 }
 
 impl Route {
     pub(crate) fn then(&self, stage: Stage) -> Self {
-        Self { step: self.step.saturating_add(1), stage, ..self.clone() }
+        let mut next = Self { step: self.step.saturating_add(1), stage, ..self.clone() };
+        next.attempt.timeline = self.attempt.timeline.after(self.stage, now_ms());
+        next
+    }
+
+    pub(crate) fn has_abandoned(&self, arrival: Option<&Arrival>) -> bool {
+        arrival.is_some_and(|arrival| self.abandoned.as_ref() == Some(&arrival.handover))
     }
 }
 

@@ -5,6 +5,7 @@
 use anyhow::{Context as _, ensure};
 use verbatim_client::cluster::Topics;
 use verbatim_mirror::direct::{Role, STATE_TOPIC};
+use verbatim_protocol::clock::now_ms;
 
 use crate::mutant::Mutant;
 use crate::route::{Attempt, Route, Stage};
@@ -71,6 +72,7 @@ pub(crate) async fn arrive(target: &Site, attempt: &Attempt) -> anyhow::Result<(
             .propose(&Route {
                 era: attempt.era,
                 arrival: attempt.arrival.clone(),
+                switched: attempt.timeline.after(Stage::Promoting, now_ms()),
                 attempt: Default::default(),
                 ..last.then(Stage::Serving)
             })

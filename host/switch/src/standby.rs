@@ -101,7 +101,7 @@ impl Site {
 
     /// Returns the records that delete the copy of a cluster's rules.
     pub(crate) fn without_standby(&self, cluster: &str) -> Vec<Entry> {
-        self.store.under(&format!("{STANDBY}{cluster}/")).into_keys().map(|key| (key, None)).collect()
+        self.store.removal(&format!("{STANDBY}{cluster}/"))
     }
 }
 

@@ -5,10 +5,12 @@
 //! | `route/STEP/TRY` | the register with the [`Route`](crate::Route) |
 //! | `gateway/ID/STEP` | the report of a gateway that follows this step |
 //! | `standby/CLUSTER/KEY` | a record of another cluster's rules, as it is there |
+//! | `last/CLUSTER/ID/TRY/PIECE` | a piece of the last report of a gateway that has lost another cluster |
 //! | `origin` | the cluster from which the rules in force were copied |
 //! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
+//! | `era/ERA/lost/PIECE` | a piece of the [`Losses`](crate::Losses) of a fail-over |
 //! | `era/ERA/idle/ROUND/TRANSACTIONAL-ID` | a [`Transactor`](crate::Transactor) from before the hold |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
 //! | `era/ERA/group/GROUP/present/MEMBER`, `../committed/MEMBER`, `../revoked/MEMBER` | the progress of its members |
@@ -36,7 +38,7 @@ use verbatim_client::table::{self, Position};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-pub(crate) use self::content::{ACCEPTED, Content, REGISTRATIONS, STANDBY, is_rule};
+pub(crate) use self::content::{ACCEPTED, Content, LAST_REPORTS, REGISTRATIONS, STANDBY, is_rule};
 use self::content::{Changes, Record};
 use crate::lock;
 
@@ -159,6 +161,16 @@ impl Store {
         self.records_under(prefix).into_iter().map(|(key, record)| (key, record.value)).collect()
     }
 
+    /// Returns the records that delete all keys with this beginning.
+    pub(crate) fn removal(&self, prefix: &str) -> Vec<Entry> {
+        self.content().under(prefix).map(|(key, _)| (key.clone(), None)).collect()
+    }
+
+    /// Reads a value that was stored as [`pieces`].
+    pub(crate) fn whole<T: DeserializeOwned>(&self, prefix: &str) -> anyhow::Result<T> {
+        decode(prefix, &Vec::from_iter(self.under(prefix).into_values()).concat())
+    }
+
     fn records_under(&self, prefix: &str) -> Vec<(String, Record)> {
         self.content().under(prefix).map(|(key, record)| (key.clone(), record.clone())).collect()
     }
@@ -210,6 +222,13 @@ impl Store {
 
 pub(crate) fn entry(key: String, value: &impl Serialize) -> Entry {
     (key, Some(serde_json::to_vec(value).unwrap_or_default().into()))
+}
+
+/// Returns the records of a value that may be too large for one.
+pub(crate) fn pieces(prefix: &str, value: &impl Serialize) -> anyhow::Result<Vec<Entry>> {
+    let whole = Bytes::from(serde_json::to_vec(value)?);
+    let pieces = whole.chunks(BATCH_BYTES).enumerate();
+    Ok(pieces.map(|(number, piece)| (format!("{prefix}{number:06}"), Some(whole.slice_ref(piece)))).collect())
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> anyhow::Result<T> {

@@ -168,7 +168,7 @@ fn dissolved_groups(ended: &Ended) -> anyhow::Result<Vec<String>> {
 }
 
 /// Starts a migration, and pauses it once it has begun a step. Returns the step that it has reached by then, which may be a later one.
-fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
+pub(super) fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
     let pattern = regex::Regex::new(r#"a step of the migration begins.*action\W+([a-z-]+)"#)?;
     let steps = |command: &Migrating| {
         Vec::from_iter(

@@ -44,7 +44,7 @@ const GROWING: [(Family, &str); 4] = [
     (Family::FranzGo, "cooperative"),
 ];
 /// Saves most of the brokers' work in short runs. Leaders and coordinators are still spread over all of them.
-const UNREPLICATED: [&str; 4] = [
+pub(super) const UNREPLICATED: [&str; 4] = [
     "default.replication.factor=1",
     "min.insync.replicas=1",
     "offsets.topic.replication.factor=1",
@@ -139,7 +139,7 @@ fn classic_assignments(fleet: &Fleet) -> BTreeMap<String, usize> {
     classic.map(|(name, one)| (name.clone(), one.assignments)).collect()
 }
 
-fn rule_judges(site: &Site) -> anyhow::Result<()> {
+pub(super) fn rule_judges(site: &Site) -> anyhow::Result<()> {
     let line = format!(
         "-P -b {} -t {INPUT} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=limited -X sasl.password=secret",
         site.balancer.address

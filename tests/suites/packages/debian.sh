@@ -1,5 +1,5 @@
 # Installs, uses, upgrades and removes the Debian package in FOLDER, in a copy of this system that disappears with its
-# mounts: debian.sh FOLDER LISTEN METRICS_LISTEN
+# mounts: debian.sh FOLDER LISTEN METRICS_LISTEN GATEWAY_PORT GATEWAY_METRICS_LISTEN
 set -eu
 
 mount -t tmpfs tmpfs /mnt
@@ -33,6 +33,24 @@ exec chroot /mnt/system sh -euc '
         sleep 0.2
     done
     $as_user verbatim demo
+
+    # The service of the gateway refuses to start until it has a cluster, which is this host.
+    unit=/usr/lib/systemd/system/verbatim-gateway.service
+    ! command -v systemd-analyze || systemd-analyze verify $unit
+    install -d -o verbatim-gateway -m 700 /var/cache/verbatim-gateway
+    user=$(sed -n s/^User=//p $unit)
+    start="setpriv --reuid=$user --regid=$user --clear-groups env $(sed -n s/^Environment=//p $unit) $(sed -n s/^ExecStart=//p $unit)"
+    $start || test $? = 2
+    sed -i -e "s/^# bootstrap-server.*/bootstrap-server = \"$1\"/" -e "s/:9192/:$3/" -e "s/127.0.0.1:9404/$4/" /etc/verbatim/gateway.toml
+    $start &
+    gateway=$!
+    until verbatim health --gateway $3 --ready; do
+        tries=$((tries + 1))
+        test $tries -lt 600 && kill -0 $gateway
+        sleep 0.2
+    done
+    kill $gateway
+    wait $gateway
     kill $host
     wait $host
 

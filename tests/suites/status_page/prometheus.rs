@@ -1,7 +1,8 @@
-//! The Grafana dashboard and the alert rules in `docs/examples`, with a real Prometheus that scrapes a host and a
-//! mirror.
+//! The Grafana dashboard and the alert rules in `docs/examples`, with a real Prometheus that scrapes a host, a
+//! mirror and a gateway.
 
 use super::{PATIENCE, fill, status};
+use crate::gateway_faults::rules::require_ids;
 use anyhow::{Context, ensure};
 use regex::Regex;
 use serde_json::Value;
@@ -9,10 +10,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
+use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::{Home, free_address};
-use verbatim_tests::run::run;
+use verbatim_tests::run::{Killed, run};
 use verbatim_tests::{programs, tools, wait_for, workspace};
 
 #[test]
@@ -36,7 +38,10 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
     let mut mirror = Command::new(programs::verbatim()?);
     mirror.args(["mirror", "--source", &source.bootstrap(), "--target", &host.bootstrap()]);
     mirror.args(["--topics", "orders", "--metrics-listen", &of_mirror]);
-    let _mirror = Running::start(&mut mirror)?;
+    let _mirror = start(&mut mirror)?;
+    let gateway = Gateway::start(&source.bootstrap(), &[])?;
+    require_ids(&gateway, &["orders"])?;
+    let of_gateway = gateway.metrics_address()?;
 
     let folder = TempDir::new()?;
     let configuration = folder.path().join("prometheus.yml");
@@ -45,7 +50,7 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
         &configuration,
         format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\nrule_files: ['{}']\nscrape_configs:\n  \
-             - job_name: verbatim\n    static_configs: [{{ targets: ['{of_host}', '{of_mirror}'] }}]\n",
+             - job_name: verbatim\n    static_configs: [{{ targets: ['{of_host}', '{of_mirror}', '{of_gateway}'] }}]\n",
             rules.display()
         ),
     )?;
@@ -53,7 +58,7 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
     server.arg(format!("--config.file={}", configuration.display()));
     server.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
     server.arg(format!("--web.listen-address={of_prometheus}"));
-    let _server = Running::start(&mut server)?;
+    let _server = start(&mut server)?;
 
     let url = format!("http://{of_prometheus}");
     let query = |query: &str| -> anyhow::Result<bool> {
@@ -61,8 +66,8 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
         let response = run(Command::new(promtool.program()).args(asked), b"")?;
         Ok(response.status.success() && response.stdout.trim() != "[]")
     };
-    wait_for("data of host and mirror", PATIENCE, || {
-        Ok(query("count(up == 1) == 2 and count(rate(verbatim_mirror_bytes_total[1m])) > 0")?.then_some(()))
+    wait_for("data of all three", PATIENCE, || {
+        Ok(query("count(up == 1) == 3 and count(rate(verbatim_mirror_bytes_total[1m])) > 0")?.then_some(()))
     })?;
     let dashboard: Value =
         serde_json::from_str(&fs::read_to_string(examples().join("grafana-dashboard.json"))?)?;
@@ -104,20 +109,7 @@ fn metrics_in(rules: &str) -> anyhow::Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// A program that is killed when it is dropped.
-struct Running(Child);
-
-impl Running {
-    fn start(command: &mut Command) -> anyhow::Result<Self> {
-        let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self(quiet.spawn().with_context(|| format!("cannot start {command:?}"))?))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The program may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start(command: &mut Command) -> anyhow::Result<Killed> {
+    let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    Ok(Killed(quiet.spawn().with_context(|| format!("cannot start {command:?}"))?))
 }

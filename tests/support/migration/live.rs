@@ -50,6 +50,10 @@ pub struct Site {
     pub gateways: [Gateway; 2],
     /// The balancer, whose address the applications know.
     pub balancer: Balancer,
+    /// The address that a [`Fleet`] gets.
+    pub bootstrap: String,
+    /// The further variables of its programs.
+    pub variables: Vec<(&'static str, PathBuf)>,
     /// The clusters.
     pub clusters: Clusters,
     /// The number of completed switches.
@@ -89,7 +93,14 @@ impl Site {
         };
         let gateways = [start()?, start()?];
         let balancer = Balancer::start(front, gateways.each_ref().map(Gateway::address))?;
-        Ok(Some(Self { gateways, balancer, clusters, switches: 0 }))
+        Ok(Some(Self {
+            gateways,
+            balancer,
+            bootstrap: front.to_string(),
+            variables: Vec::new(),
+            clusters,
+            switches: 0,
+        }))
     }
 
     /// Starts a further gateway that knows only the old cluster.

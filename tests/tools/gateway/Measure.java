@@ -1,6 +1,7 @@
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Random;
 import java.util.Scanner;
@@ -49,9 +50,18 @@ public final class Measure {
         return (head + "n".repeat(VALUE_BYTES - head.length() - 2) + "\"}").getBytes(StandardCharsets.UTF_8);
     }
 
+    /** Adds TLS for the route with that name. The system property `authority` names the certificate. */
+    private static Map<String, Object> secured(String topic, Map<String, Object> settings) {
+        var all = new HashMap<>(settings);
+        if (topic.equals("tls")) {
+            all.putAll(Map.of("security.protocol", "SSL", "ssl.truststore.type", "PEM", "ssl.truststore.location", System.getProperty("authority")));
+        }
+        return all;
+    }
+
     /** Returns a producer that has its connection and its id. */
     private static KafkaProducer<byte[], byte[]> producer(String topic, Map<String, Object> settings) throws Exception {
-        var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+        var producer = new KafkaProducer<>(secured(topic, settings), new ByteArraySerializer(), new ByteArraySerializer());
         producer.send(record(topic, 0)).get();
         return producer;
     }
@@ -87,7 +97,7 @@ public final class Measure {
     private static String consume(String bootstrap, String topic, long nanos) {
         // A fetch that waits at the end of the topic would delay the next pass.
         Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "fetch.max.wait.ms", 1);
-        try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+        try (var consumer = new KafkaConsumer<>(secured(topic, settings), new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             var partitions = consumer.partitionsFor(topic).stream().map(one -> new TopicPartition(topic, one.partition())).toList();
             consumer.assign(partitions);
             long stored = consumer.endOffsets(partitions).values().stream().mapToLong(Long::longValue).sum();

@@ -100,7 +100,12 @@ public final class Live {
         Properties all = new Properties();
         all.put("bootstrap.servers", bootstrap);
         all.put("client.id", name);
-        all.put("security.protocol", "SASL_PLAINTEXT");
+        String authority = System.getenv("LIVE_AUTHORITY");
+        all.put("security.protocol", authority == null ? "SASL_PLAINTEXT" : "SASL_SSL");
+        if (authority != null) {
+            all.put("ssl.truststore.type", "PEM");
+            all.put("ssl.truststore.location", authority);
+        }
         all.put("sasl.mechanism", "PLAIN");
         all.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required username=limited password=secret;");
         all.put("auto.offset.reset", "earliest");

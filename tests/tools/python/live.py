@@ -35,6 +35,8 @@ class Application:
             "metadata.recovery.strategy": "none",
             "error_cb": lambda error: self.say(f"{'error' if error.fatal() else 'notice'} {error}"),
         }
+        if authority := os.environ.get("LIVE_AUTHORITY"):
+            self.common |= {"security.protocol": "SASL_SSL", "ssl.ca.location": authority}
 
     def supervise(self) -> None:
         while self.runs():

@@ -170,8 +170,13 @@ fn partitions(out: &mut MetricsWriter<'_>, host: &Host) -> fmt::Result {
 }
 
 fn host(out: &mut MetricsWriter<'_>, counters: &Counters) -> fmt::Result {
-    out.family(&families::BUILD_INFO, |series| series.gauge(&[env!("CARGO_PKG_VERSION")], 1))?;
     out.family(&families::START_TIME, |series| series.time(&[], counters.started_at()))?;
+    write_process(out)
+}
+
+/// Writes the metrics that a gateway has too.
+pub fn write_process(out: &mut MetricsWriter<'_>) -> fmt::Result {
+    out.family(&families::BUILD_INFO, |series| series.gauge(&[env!("CARGO_PKG_VERSION")], 1))?;
     out.one(&families::OPEN_FILES, process::open_files().map(wide))?;
     out.one(&families::OPEN_FILES_MAX, process::open_files_max())?;
     out.one(&families::MEMORY, process::resident_bytes())

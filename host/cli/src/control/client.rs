@@ -2,11 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde_json::Value;
+use verbatim_admin::connect::CONNECT_MAX;
 use verbatim_protocol::files::read_text;
 
 use super::super::output::Output;
@@ -49,15 +51,28 @@ impl ModulesAddress {
         progress: impl FnMut(&str),
     ) -> anyhow::Result<Value> {
         let Some(port) = self.gateway else { return self.host.request(default_data, ask, module, progress) };
-        let stream = socket::connect_gateway(port).with_context(|| {
-            format!("cannot connect to a gateway: one must be running on this machine, with this port in its --listen, gateway=`{port}`")
-        })?;
-        exchange(Box::new(stream), &Request { token: None, ask }, module, progress)
+        exchange(Box::new(connect_gateway(port)?), &Request { token: None, ask }, module, progress)
     }
 }
 
+fn connect_gateway(port: u16) -> anyhow::Result<UnixStream> {
+    socket::connect_gateway(port).with_context(|| {
+        format!("cannot connect to a gateway: one must be running on this machine, with this port in its --listen, gateway=`{port}`")
+    })
+}
+
+/// Asks the gateway with this port, or else that of the container, whether it forwards requests and why not. Returns `None` without either.
+pub(crate) fn gateway_readiness(port: Option<u16>) -> Option<anyhow::Result<(bool, String)>> {
+    let connected = port.map(connect_gateway).or_else(|| socket::connect_container().map(Ok))?;
+    Some(connected.and_then(|stream| {
+        stream.set_read_timeout(Some(CONNECT_MAX))?;
+        let request = Request { token: None, ask: Operation::Readiness };
+        Ok(serde_json::from_value(exchange(Box::new(stream), &request, &[], |_| ())?)?)
+    }))
+}
+
 /// Parses a port, which may follow a name of this machine.
-fn port(text: &str) -> Result<u16, &'static str> {
+pub(crate) fn port(text: &str) -> Result<u16, &'static str> {
     let text = text.trim();
     let port = ["localhost:", "127.0.0.1:", "[::1]:", ":"].iter().find_map(|host| text.strip_prefix(host));
     port.unwrap_or(text)

@@ -9,6 +9,7 @@ use verbatim_mirror::selection::Selection;
 use verbatim_modules::{
     Bound, DeployError, Deployed, Deployment, Modules, Requester, Swap, SwapError, Topics,
 };
+use verbatim_monitor::Health;
 
 use super::super::values;
 use super::server::Handler;
@@ -32,8 +33,13 @@ pub(crate) fn handler(
 pub(crate) fn of_gateway(
     modules: Arc<Modules>,
     topics: impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + 'static,
+    readiness: impl Fn() -> Health + Send + Sync + 'static,
 ) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
+        Operation::Readiness => {
+            let Health { is_good, text, .. } = readiness();
+            done((is_good, text))
+        }
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
         ask => match topics() {
@@ -54,6 +60,7 @@ fn perform(
         Operation::Leave | Operation::CheckLeave => {
             Response::Wrong("only a host can leave a cluster".to_owned())
         }
+        Operation::Readiness => Response::Wrong("only a gateway reports its readiness here".to_owned()),
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
         Operation::Rollback { name, force, dry_run } => {

@@ -148,8 +148,10 @@ impl Control {
         let listener = socket::bind_gateway(port).with_context(|| {
             format!("another gateway on this machine has the port {port}: choose another one with --listen")
         })?;
-        let next = async move || socket::accept_owner(&listener).await;
-        control.running.spawn(accept(control.ends(), next, Service::local(handler)));
+        for listener in [listener].into_iter().chain(socket::bind_container()) {
+            let next = async move || socket::accept_owner(&listener).await;
+            control.running.spawn(accept(control.ends(), next, Service::local(Arc::clone(&handler))));
+        }
         Ok(control)
     }
 

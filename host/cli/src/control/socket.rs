@@ -6,7 +6,7 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::os::unix::net::{self, SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,8 @@ use super::{Response, SOCKET};
 /// The longest path that is used as an address, which can have 108 bytes. Longer paths are replaced by one that
 /// refers to the open folder.
 const PATH_LEN_MAX: usize = 100;
+/// The variable that the container image sets.
+const IN_IMAGE: &str = "VERBATIM_IN_IMAGE";
 const OTHER_USER: &str =
     "the gateway belongs to another user: run the command as that user, or use --control";
 
@@ -64,8 +66,24 @@ fn of_gateway(port: u16) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("verbatim-gateway-{port}"))
 }
 
+/// Returns the second name of a gateway in the image, under which the health check finds it without knowing its port. Containers may share
+/// a network, but not their root folder.
+fn of_container() -> Option<SocketAddr> {
+    let root = std::env::var_os(IN_IMAGE).and_then(|_| fs::metadata("/").ok())?;
+    SocketAddr::from_abstract_name(format!("verbatim-container-{}-{}", root.dev(), root.ino())).ok()
+}
+
 pub(super) fn connect_gateway(port: u16) -> io::Result<UnixStream> {
-    let stream = UnixStream::connect_addr(&of_gateway(port)?)?;
+    connect_owner(&of_gateway(port)?)
+}
+
+/// Connects to the gateway of this container, if there is one.
+pub(super) fn connect_container() -> Option<UnixStream> {
+    connect_owner(&of_container()?).ok()
+}
+
+fn connect_owner(address: &SocketAddr) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect_addr(address)?;
     stream.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _entered = runtime.enter();
@@ -80,7 +98,16 @@ pub(super) fn connect_gateway(port: u16) -> io::Result<UnixStream> {
 }
 
 pub(super) fn bind_gateway(port: u16) -> io::Result<UnixListener> {
-    let listener = net::UnixListener::bind_addr(&of_gateway(port)?)?;
+    bind_abstract(&of_gateway(port)?)
+}
+
+/// Returns nothing outside of the image, or if the container has another gateway.
+pub(super) fn bind_container() -> Option<UnixListener> {
+    bind_abstract(&of_container()?).ok()
+}
+
+fn bind_abstract(address: &SocketAddr) -> io::Result<UnixListener> {
+    let listener = net::UnixListener::bind_addr(address)?;
     listener.set_nonblocking(true)?;
     UnixListener::from_std(listener)
 }

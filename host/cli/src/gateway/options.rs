@@ -1,24 +1,26 @@
 //! The options of a gateway, and their conversion into its configuration.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use ipnet::IpNet;
 use serde::Deserialize;
 use verbatim_admin::connect::Side;
 use verbatim_broker::Listener;
 use verbatim_client::cluster::ClusterConfig;
-use verbatim_gateway::{Access, Config, Logins};
-use verbatim_net::server::{self, ListenerProperties};
+use verbatim_gateway::{Access, BrokerNames, Config, Logins};
+use verbatim_net::server::{self, Balancers, ListenerProperties};
 
 use super::super::Usage;
 use super::super::client::{Client, ClientProperties};
 use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
-use super::super::values::address::listening;
+use super::super::values::address::{listening, split};
 use super::super::values::{Size, joined, missing, path, wrong};
 
-const PLACE: &str = "gateway";
+pub(super) const PLACE: &str = "gateway";
 const LISTEN: &str = "127.0.0.1:9192";
 /// Every client of the cluster may connect, as at a host that has joined it.
 const CONNECTIONS_MAX: usize = 10_000;
@@ -36,6 +38,13 @@ pub(crate) struct GatewayOptions {
     /// Host and first port that clients connect to, such as those of a load balancer [default: the listening address]
     #[arg(long, env = "VERBATIM_GATEWAY_ADVERTISE", value_name = "HOST:PORT")]
     advertise: Option<String>,
+    /// Host names for the brokers, such as b{id}-kafka.example, so that all share the port of --advertise; needs TLS [default: a port for each]
+    #[arg(long, env = "VERBATIM_GATEWAY_ADVERTISE_BROKERS", value_name = "PATTERN")]
+    advertise_brokers: Option<String>,
+    /// Addresses or networks of the load balancers that begin each connection with a PROXY header [default: none]
+    #[arg(long, env = "VERBATIM_GATEWAY_PROXY_PROTOCOL_FROM", value_name = "IP[/BITS],..")]
+    #[serde(deserialize_with = "joined")]
+    proxy_protocol_from: Option<String>,
     /// File with the certificate and the SASL mechanisms of the listener, in the format of Kafka's server.properties
     #[arg(long, env = "VERBATIM_GATEWAY_LISTENER_CONFIG", value_name = "FILE")]
     #[serde(deserialize_with = "path::one")]
@@ -89,6 +98,8 @@ impl GatewayOptions {
         Self {
             listen: self.listen.or(file.listen),
             advertise: self.advertise.or(file.advertise),
+            advertise_brokers: self.advertise_brokers.or(file.advertise_brokers),
+            proxy_protocol_from: self.proxy_protocol_from.or(file.proxy_protocol_from),
             listener_config: self.listener_config.or(file.listener_config),
             logins: self.logins.or(file.logins),
             target: self.target.or(file.target),
@@ -134,6 +145,8 @@ impl GatewayOptions {
         Ok(Config {
             cluster,
             target,
+            broker_names: self.broker_names(&listener)?,
+            balancers: self.balancers()?,
             listener,
             limits,
             metrics: address.map(|address| (address, protection)),
@@ -178,6 +191,38 @@ impl GatewayOptions {
             _ => warn_of_plaintext(std::slice::from_ref(&listener)),
         }
         Ok(listener)
+    }
+
+    fn broker_names(&self, listener: &Listener) -> Result<Option<BrokerNames>, Usage> {
+        let Some(pattern) = self.advertise_brokers.as_deref() else { return Ok(None) };
+        let wrong = |expected| wrong(PLACE, "advertise-brokers", pattern, expected);
+        let names: BrokerNames = pattern.parse().map_err(wrong)?;
+        if !listener.protection.protocol().is_encrypted() {
+            return Err(wrong(
+                "left out unless --listen has SSL:// or SASL_SSL://, because only TLS carries the name",
+            ));
+        } else if listener.advertise.as_ref().is_some_and(|(host, _)| names.id_in(host).is_some()) {
+            return Err(wrong("a pattern that does not match the host in --advertise"));
+        }
+        Ok(Some(names))
+    }
+
+    fn balancers(&self) -> Result<Balancers, Usage> {
+        let network = |text: &str| {
+            let found = text
+                .parse::<IpNet>()
+                .or_else(|_| text.parse::<IpAddr>().map(|one| one.to_canonical().into()));
+            found.map_err(|_| {
+                wrong(
+                    PLACE,
+                    "proxy-protocol-from",
+                    text,
+                    "IP addresses or networks, such as 10.0.0.7,10.1.0.0/16",
+                )
+            })
+        };
+        let all = split(self.proxy_protocol_from.as_deref().unwrap_or_default());
+        all.into_iter().filter(|text| !text.is_empty()).map(network).collect::<Result<_, _>>().map(Balancers)
     }
 
     fn limits(&self) -> Result<server::Config, Usage> {

@@ -14,7 +14,7 @@ use super::schema::SchemaFile;
 
 #[derive(Debug, Args)]
 pub(crate) struct Deploy {
-    /// Module to deploy: a WebAssembly component, bundled:json-schema or bundled:redact
+    /// Module to deploy: a WebAssembly component, - for one on stdin, bundled:json-schema or bundled:redact
     file: PathBuf,
     /// Name by which topics select the module [default: the name in its description]
     #[arg(long)]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
-use verbatim_protocol::files::read_text_within;
+use verbatim_protocol::files::{decode, read_text_within};
 
 use super::super::Usage;
 use super::super::terminal::print_message;
@@ -21,7 +21,7 @@ const CONSTRAINTS: &str = "$dynamicRef $recursiveRef $ref additionalProperties a
 
 #[derive(Debug, Args)]
 pub(super) struct SchemaFile {
-    /// File with the JSON Schema for bundled:json-schema; it sets the key json-schema.schema
+    /// File with the JSON Schema for bundled:json-schema, or - for stdin; it sets the key json-schema.schema
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
 }
@@ -40,7 +40,12 @@ impl SchemaFile {
 }
 
 fn read(file: &Path) -> Result<String, String> {
-    let text = read_text_within(file, FILE_MIB_MAX).map_err(|error| error.to_string())?;
+    let as_text = |bytes: Vec<u8>| decode(&bytes).ok_or_else(|| std::io::Error::other("it is not a text"));
+    let text = match super::is_stdin(file) {
+        true => super::read_stdin((FILE_MIB_MAX as usize) << 20).and_then(as_text),
+        false => read_text_within(file, FILE_MIB_MAX),
+    };
+    let text = text.map_err(|error| error.to_string())?;
     let json = serde_json::from_str(&text)
         .map_err(|error| format!("it must be one JSON value without comments: {error}"))?;
     warn_of_typos(&json);

@@ -20,6 +20,7 @@ use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
 use super::session::Session;
+use crate::brokers::Entrance;
 use crate::clients::Listing;
 use crate::produce::Gaps;
 use crate::shared::Shared;
@@ -62,10 +63,11 @@ impl<'a> Forwarder<'a> {
     pub(super) fn new(
         shared: &'a Shared,
         requests: Requests<'a, Shared>,
+        entrance: Entrance,
         queue: Queue<'a>,
         unanswered: Unanswered,
     ) -> Self {
-        let session = Session::new(shared, requests.port(), requests.identity(), queue.clone());
+        let session = Session::new(shared, entrance, requests.identity(), queue.clone());
         Self {
             shared,
             requests,
@@ -342,6 +344,7 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         recalled: None,
         refused: None,
         withheld: None,
+        written: Default::default(),
         sequences: Default::default(),
         era,
         pass,

@@ -21,7 +21,6 @@ use verbatim_protocol::shape::{Limits, addresses};
 use verbatim_protocol::{ApiKey, RequestBody, Response, messages, response};
 
 use super::hidden;
-use crate::parts;
 use crate::produce::Turns;
 use crate::shared::Shared;
 use crate::translation;
@@ -29,6 +28,7 @@ use crate::translation::pieces::FetchPieces;
 use crate::translation::uses::{self, FetchSession};
 use crate::upstream::expected::{Expected, Forwarded};
 use crate::upstream::{NO_LEASE, framed};
+use crate::{ends, parts};
 
 /// The most that a connection holds of a response to Fetch, or of another one that it need not change.
 const PIECE_BYTES: usize = 256 << 10;
@@ -185,10 +185,9 @@ impl<'a> Responder<'a> {
         let (mut frame, _reserved) = self.joined(request, length).await?;
         let is_late = self.is_late(request)?;
         if let Some(shape) = shape {
-            let replaced =
-                addresses::replace((shape, request.version), frame, &brokers.host, |id, host, port| {
-                    brokers.advertise(role, id, host, port)
-                });
+            let replaced = addresses::replace((shape, request.version), frame, |id, host, port| {
+                (brokers.host_of(id), brokers.advertise(role, id, host, port))
+            });
             frame = replaced.map_err(|error| malformed(request, error))?;
         }
         if let Some(shapes) = translated {
@@ -209,8 +208,9 @@ impl<'a> Responder<'a> {
         Ok(())
     }
 
-    /// Notes what a translated response tells about the topics in use and their leaders.
+    /// Notes what a translated response tells about the topics in use, their ends and their leaders.
     fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
+        ends::note(&request.era.ends, request.key, response, &request.written);
         match ApiKey::from_number(request.key) {
             Some(ApiKey::Produce) => uses::note_write(&request.era, response, request.producer),
             Some(ApiKey::Fetch) => self.fetched.note(&request.era, response),

@@ -9,18 +9,19 @@ use verbatim_net::server::relay::{Closed, Identity};
 use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_switch::Era;
 
+use crate::brokers::Entrance;
 use crate::shared::Shared;
 use crate::upstream::Upstream;
 use crate::upstream::expected::Queue;
 use crate::upstream::pool::Pool;
 
-const NO_BROKER: &str = "no broker runs behind this port";
+const NO_BROKER: &str = "no broker runs behind this address";
 const LOGIN_REMEDY: &str =
     "Put client properties that the cluster accepts into its file in the folder --logins.";
 
 pub(super) struct Session<'a> {
     shared: &'a Shared,
-    port: u16,
+    entrance: Entrance,
     queue: Queue<'a>,
     pub(super) client: Arc<Identity>,
     pub(super) greeting: Option<Bytes>,
@@ -30,8 +31,16 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(shared: &'a Shared, port: u16, client: Identity, queue: Queue<'a>) -> Self {
-        Self { shared, port, queue, client: Arc::new(client), greeting: None, chosen: None, upstream: None }
+    pub(super) fn new(shared: &'a Shared, entrance: Entrance, client: Identity, queue: Queue<'a>) -> Self {
+        Self {
+            shared,
+            entrance,
+            queue,
+            client: Arc::new(client),
+            greeting: None,
+            chosen: None,
+            upstream: None,
+        }
     }
 
     pub(super) async fn versions(&mut self, era: &Era) -> Result<ApiVersionsResponse, Closed> {
@@ -71,7 +80,7 @@ impl<'a> Session<'a> {
 
     /// Gives up a broker of an earlier era, or one that has answered for another which is now known.
     async fn follow(&mut self, era: &Era) {
-        let own = || self.shared.brokers.behind(self.shared.side(era).role, self.port);
+        let own = || self.shared.brokers.behind(self.shared.side(era).role, self.entrance);
         let is_outdated = |(its, broker): &mut (u16, Broker)| {
             *its != era.number || era.number > 0 && own().is_some_and(|own| own.id != broker.id)
         };
@@ -85,9 +94,9 @@ impl<'a> Session<'a> {
     /// Returns the brokers that may serve the client, in the order in which to try them.
     fn candidates(&self, era: &Era) -> Vec<Broker> {
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        match self.chosen.clone().map(|(_, broker)| broker).or_else(|| brokers.behind(role, self.port)) {
+        match self.chosen.clone().map(|(_, broker)| broker).or_else(|| brokers.behind(role, self.entrance)) {
             // Any broker can tell a client that the id of the other cluster has gone.
-            None if self.port == brokers.bootstrap.port() || era.number > 0 => brokers.in_turn(role),
+            None if self.entrance == Entrance::Bootstrap || era.number > 0 => brokers.in_turn(role),
             own => Vec::from_iter(own),
         }
     }

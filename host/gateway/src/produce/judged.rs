@@ -23,6 +23,8 @@ pub(crate) struct Judged {
     pub(crate) sequences: Sequences,
     pub(super) accepted: usize,
     pub(super) changed: usize,
+    /// The module of each batch that one has refused.
+    pub(super) refused_by: Vec<String>,
     api_version: i16,
     pub(super) rules: Arc<Rules>,
     /// The places of the next topic and of its next partition.
@@ -44,6 +46,7 @@ impl Judged {
             refused,
             accepted: 0,
             changed: 0,
+            refused_by: Vec::new(),
             api_version,
             rules,
             next: (0, 0),
@@ -102,7 +105,8 @@ impl Judged {
         match verdict {
             Ok(None) => self.accepted += 1,
             Ok(changed) => (data.records, self.changed) = (changed, self.changed + 1),
-            Err(refusal) => {
+            Err(mut refusal) => {
+                self.refused_by.extend(refusal.module.take());
                 rules.log(&topic.name, &refusal);
                 self.refused.take(&topic.name, data, Answer::Refusal(refusal));
             }

@@ -19,7 +19,7 @@ pub(crate) fn add_former(shared: &Shared, era: &Era, response: &mut MetadataResp
     let former = shared.brokers.absent_from(shared.side(era).role).into_iter().map(|(id, port)| {
         MetadataResponseBroker::default()
             .with_node_id(id.into())
-            .with_host(shared.brokers.host.clone().into())
+            .with_host(shared.brokers.host_of(id).into_owned().into())
             .with_port(port.into())
     });
     response.brokers.extend(former);

@@ -42,6 +42,14 @@ impl Exchange<'_, '_> {
                 None => self.once_settled(group, request.clone()).await?,
             },
         };
+        if self.era.is_forced && self.key == CONSUMER_GROUP_HEARTBEAT && generation(&request) > 0 {
+            // The group has only commits here. Its members take the first error as final, and join again after the second.
+            replace_errors(
+                &mut response,
+                &[ErrorCode::GroupIdNotFound.number()],
+                ErrorCode::UnknownMemberId.number(),
+            );
+        }
         if self.era.number > 0 && errors(&response).eq([UNRELEASED_INSTANCE_ID]) {
             response = self.join_again(&request).await?;
         }

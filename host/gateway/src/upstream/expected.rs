@@ -11,6 +11,7 @@ use verbatim_protocol::Response;
 use verbatim_switch::{Era, Pass};
 
 use crate::detours::Detour;
+use crate::ends::BatchLengths;
 use crate::produce::{Refused, Sequences};
 
 pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
@@ -46,6 +47,7 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) refused: Option<(Refused, Reserved<'a>)>,
     /// The results for the topics that the gateway has taken out of any other request.
     pub(crate) withheld: Option<Box<Response>>,
+    pub(crate) written: BatchLengths,
     pub(crate) sequences: Sequences,
     pub(crate) era: Arc<Era>,
     pub(crate) pass: Option<Pass>,

@@ -50,7 +50,10 @@ impl<C> Reloaded<C> {
         if stamps != loaded.0 {
             loaded.0 = stamps;
             match load() {
-                Ok(renewed) => loaded.1 = Arc::new(renewed),
+                Ok(renewed) => {
+                    loaded.1 = Arc::new(renewed);
+                    tracing::info!("certificates have changed, and apply to new connections");
+                }
                 Err(error) => {
                     tracing::warn!(%error, "new certificates cannot be used, the previous ones remain in use");
                 }

@@ -1,7 +1,8 @@
 //! Serves one connection with two tasks, one that reads and admits requests and one that writes the responses,
 //! joined by a bounded queue.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use super::event::{Event, RefusedBy};
 use super::limiter::Ticket;
 use super::pace::after;
 use super::reading::Frames;
-use super::secured::Login;
+use super::secured::{Accepted, Login};
 use super::stream::Stream;
 use super::{Client, ReplyFuture, Service, Shared};
 use crate::server::{reading, writing};
@@ -26,6 +27,8 @@ use crate::transport::{Reader, Writer};
 pub(super) struct Link<'a, S> {
     pub(super) shared: &'a Shared<S>,
     pub(super) client: Client,
+    /// The host that the client has named in its TLS handshake (SNI).
+    pub(super) server_name: OnceLock<Box<str>>,
     pub(super) ticket: &'a Ticket,
     pub(super) account: Account,
     pub(super) mute: Mute,
@@ -87,6 +90,7 @@ pub(super) async fn serve<S: Handler>(
     let link = Link {
         shared: &shared,
         client,
+        server_name: OnceLock::new(),
         ticket: &ticket,
         account,
         mute: Mute::default(),
@@ -94,15 +98,19 @@ pub(super) async fn serve<S: Handler>(
     };
     match run(&link, stream, stopped).await {
         Ok(()) => tracing::debug!(%peer, "connection closed"),
-        Err(error) if error.is_ordinary() => tracing::debug!(%peer, %error, "connection closed"),
-        Err(error) => {
-            if matches!(error, Ended::GaveWay) {
-                shared.service.report(Event::Refused(RefusedBy::GaveWay));
-            }
-            if let Some(unsaid) = shared.notices.next() {
-                tracing::warn!(%peer, error = %error.one_line(), unsaid, "connection closed");
-            }
-        }
+        Err(error) => log_end(&shared, peer, &error),
+    }
+}
+
+pub(super) fn log_end<S: Handler>(shared: &Shared<S>, peer: SocketAddr, error: &Ended) {
+    if error.is_ordinary() {
+        return tracing::debug!(%peer, %error, "connection closed");
+    }
+    if matches!(error, Ended::GaveWay) {
+        shared.service.report(Event::Refused(RefusedBy::GaveWay));
+    }
+    if let Some(unsaid) = shared.notices.next() {
+        tracing::warn!(%peer, error = %error.one_line(), unsaid, "connection closed");
     }
 }
 
@@ -137,8 +145,9 @@ async fn open<S>(link: &Link<'_, S>, stream: Stream, due: Instant) -> Result<Ope
     let config = &link.shared.config;
     let protection = link.shared.protections.get(link.client.listener).cloned().unwrap_or_default();
     let accepted = timeout_at(due, stream.open(&protection)).await;
-    let (reader, writer, principal) =
+    let Accepted { reader, writer, principal, server_name } =
         accepted.map_err(|_| Ended::NoHandshake(config.handshake_max))?.map_err(Ended::Tls)?;
+    server_name.inspect(|name| _ = link.server_name.set(name.as_str().into()));
     Ok(Opened { reader, writer, login: Login::new(protection.sasl, principal) })
 }
 
@@ -253,7 +262,7 @@ mod tests {
         let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
         let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
-        let ticket = shared.limiter.enter([127, 0, 0, 1].into(), 0).unwrap();
+        let ticket = shared.limiter.enter(None, 0).unwrap();
         let client = Client { peer: stream.local_addr().unwrap(), listener: 0, port: 0 };
         let bytes = size_of_val(&serve(shared, Stream::Tcp(stream), client, ticket, stopped));
         assert!(bytes <= 3_072, "{bytes} bytes");

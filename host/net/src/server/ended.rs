@@ -22,6 +22,8 @@ pub(super) enum Ended {
     NoRoom(#[from] NoRoom),
     #[error("no TLS connection: {}", .0)]
     Tls(io::Error),
+    #[error("reading its first bytes failed: {0}")]
+    Header(io::Error),
     #[error("{0}")]
     Unauthenticated(String),
     #[error("neither authenticated nor a complete first request within {0:?}")]
@@ -47,7 +49,10 @@ impl Ended {
     /// poll, or was idle.
     pub(super) fn is_ordinary(&self) -> bool {
         match self {
-            Self::Write(error) | Self::Tls(error) | Self::Frame(FrameError::Io(error)) => matches!(
+            Self::Write(error)
+            | Self::Tls(error)
+            | Self::Header(error)
+            | Self::Frame(FrameError::Io(error)) => matches!(
                 error.kind(),
                 io::ErrorKind::BrokenPipe
                     | io::ErrorKind::ConnectionReset

@@ -46,7 +46,7 @@ struct Inside {
 
 #[derive(Debug)]
 struct Slot {
-    ip: IpAddr,
+    ip: Option<IpAddr>,
     listener: usize,
     number: u64,
     /// The time of the last request.
@@ -72,12 +72,16 @@ impl ConnectionLimiter {
         self.inside().replaced_after = after;
     }
 
-    /// Admits a connection. Replaces another one without a request if necessary.
-    pub(super) fn enter(self: &Arc<Self>, ip: IpAddr, listener: usize) -> Result<Ticket, Refused> {
+    /// Admits a connection. Replaces another one without a request if necessary. Without an address, only the total applies.
+    pub(super) fn enter(
+        self: &Arc<Self>,
+        ip: impl Into<Option<IpAddr>>,
+        listener: usize,
+    ) -> Result<Ticket, Refused> {
         // An IPv4 client may have an IPv4-mapped IPv6 address on a dual-stack socket.
-        let ip = ip.to_canonical();
+        let ip = ip.into().map(|ip| ip.to_canonical());
         let mut inside = self.inside();
-        if inside.by_ip.get(&ip).is_some_and(|count| *count >= self.per_ip_max) {
+        if ip.and_then(|ip| inside.by_ip.get(&ip)).is_some_and(|count| *count >= self.per_ip_max) {
             inside.replace_one(|place| place.ip == ip).ok_or(Refused::FromAddress(self.per_ip_max))?;
         }
         let has_share = inside.by_listener.get(&listener).copied().unwrap_or(0) >= self.all_max / 10;
@@ -97,8 +101,10 @@ impl ConnectionLimiter {
         });
         inside.next = inside.next.wrapping_add(1);
         inside.all = inside.all.saturating_add(1);
-        let count = inside.by_ip.entry(ip).or_default();
-        *count = count.saturating_add(1);
+        if let Some(ip) = ip {
+            let count = inside.by_ip.entry(ip).or_default();
+            *count = count.saturating_add(1);
+        }
         let count = inside.by_listener.entry(listener).or_default();
         *count = count.saturating_add(1);
         inside.silent.insert(place.number, Arc::clone(&place));
@@ -138,10 +144,12 @@ impl Inside {
         self.spoken.remove(&place.number);
         self.all = self.all.saturating_sub(1);
         self.by_listener.entry(place.listener).and_modify(|count| *count = count.saturating_sub(1));
-        if let Some(count) = self.by_ip.get_mut(&place.ip) {
+        if let Some(ip) = place.ip
+            && let Some(count) = self.by_ip.get_mut(&ip)
+        {
             *count = count.saturating_sub(1);
             if *count == 0 {
-                self.by_ip.remove(&place.ip);
+                self.by_ip.remove(&ip);
             }
         }
     }
@@ -240,7 +248,7 @@ mod tests {
         }
         let silent = limiter.enter(ip(2), 0).unwrap();
         assert_eq!(limiter.enter(ip(1), 0).unwrap_err(), Refused::FromAddress(2));
-        let mapped = "::ffff:10.0.0.1".parse().unwrap();
+        let mapped: IpAddr = "::ffff:10.0.0.1".parse().unwrap();
         assert_eq!(limiter.enter(mapped, 0).unwrap_err(), Refused::FromAddress(2));
         drop((others, silent));
         let inside = limiter.inside();

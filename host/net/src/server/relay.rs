@@ -194,8 +194,13 @@ impl<'a, R: Relay> Requests<'a, R> {
         self.link.client.port
     }
 
+    /// Returns the host that the client has named in its TLS handshake, in lower case.
+    pub fn server_name(&self) -> Option<&'a str> {
+        self.link.server_name.get().map(|name| name.trim_end_matches('.'))
+    }
+
     pub fn host(&self) -> std::net::IpAddr {
-        self.link.client.peer.ip()
+        self.link.client.peer.ip().to_canonical()
     }
 
     /// Returns the client without its credentials.

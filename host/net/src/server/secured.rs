@@ -181,6 +181,20 @@ pub struct Protection {
     pub(super) sasl: Option<Arc<Sasl>>,
 }
 
+/// A connection after its TLS handshake, if it has one.
+pub(super) struct Accepted {
+    pub(super) reader: Reader,
+    pub(super) writer: Writer,
+    pub(super) principal: Principal,
+    pub(super) server_name: Option<String>,
+}
+
+impl Accepted {
+    pub(super) fn unencrypted(reader: Reader, writer: Writer) -> Self {
+        Self { reader, writer, principal: Principal::anonymous(), server_name: None }
+    }
+}
+
 impl Protection {
     /// Encrypts a new connection if the protocol requires it. Returns its halves, and the client's identity according to its
     /// certificate. The caller limits the time, and is responsible for SASL.
@@ -188,13 +202,19 @@ impl Protection {
     /// # Errors
     /// The TLS handshake fails.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<(Reader, Writer, Principal)> {
+        let Accepted { reader, writer, principal, .. } = self.open(stream).await?;
+        Ok((reader, writer, principal))
+    }
+
+    pub(super) async fn open(&self, stream: TcpStream) -> io::Result<Accepted> {
         let Some(tls) = &self.tls else {
             let (reader, writer) = stream.into_split();
-            return Ok((Box::new(reader), Box::new(writer), Principal::anonymous()));
+            return Ok(Accepted::unencrypted(Box::new(reader), Box::new(writer)));
         };
         let (stream, principal) = tls.accept(stream).await?;
+        let server_name = stream.get_ref().1.server_name().map(str::to_owned);
         let (reader, writer) = tokio::io::split(stream);
-        Ok((Box::new(reader), Box::new(writer), principal))
+        Ok(Accepted { reader: Box::new(reader), writer: Box::new(writer), principal, server_name })
     }
 
     /// Returns the names of the SASL mechanisms.

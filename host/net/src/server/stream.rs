@@ -6,8 +6,8 @@ use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::{Principal, Protection};
-use crate::transport::{Reader, Writer};
+use super::Protection;
+use super::secured::Accepted;
 
 /// The connections of simulated clients, each with the port that it has asked for.
 pub type Simulated = mpsc::UnboundedReceiver<(u16, DuplexStream)>;
@@ -19,12 +19,12 @@ pub(super) enum Stream {
 
 impl Stream {
     /// Works like [`Protection::accept`]. A simulated connection is never encrypted.
-    pub(super) async fn open(self, protection: &Protection) -> io::Result<(Reader, Writer, Principal)> {
+    pub(super) async fn open(self, protection: &Protection) -> io::Result<Accepted> {
         match self {
-            Self::Tcp(stream) => protection.accept(stream).await,
+            Self::Tcp(stream) => protection.open(stream).await,
             Self::Simulated(stream) => {
                 let (reader, writer) = tokio::io::split(stream);
-                Ok((Box::new(reader), Box::new(writer), Principal::anonymous()))
+                Ok(Accepted::unencrypted(Box::new(reader), Box::new(writer)))
             }
         }
     }

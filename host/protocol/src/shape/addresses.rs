@@ -21,13 +21,12 @@ pub fn shape(key: i16, version: i16) -> Option<Message> {
     }
 }
 
-/// Gives each broker in a frame the host `own`, and the port that `port_of` returns for its id, host and port. An empty host, as
+/// Gives each broker in a frame the host and the port that `address_of` returns for its id, host and port. An empty host, as
 /// in an error, remains.
-pub fn replace(
+pub fn replace<H: AsRef<str>>(
     (message, version): (Message, i16),
     frame: Bytes,
-    own: &str,
-    mut port_of: impl FnMut(i32, &str, i32) -> u16,
+    mut address_of: impl FnMut(i32, &str, i32) -> (H, u16),
 ) -> Result<Bytes, ShapeError> {
     let is_flexible = version >= message.flexible_from;
     let header = walk(RESPONSE_HEADER, is_flexible.into(), &frame, Limits::RESPONSE)?.bytes;
@@ -39,8 +38,6 @@ pub fn replace(
     let number = |at: usize| {
         body.get(at..).and_then(|rest| rest.first_chunk().copied()).map_or(-1, i32::from_be_bytes)
     };
-    let mut length = Vec::new();
-    write::length(Some(own.len()), 2, is_flexible, &mut length);
     let (mut out, mut done) = (head.to_vec(), 0);
     for field in found.fields {
         let bytes = body.get(field.clone()).unwrap_or_default();
@@ -50,12 +47,11 @@ pub fn replace(
         if host.is_empty() {
             continue;
         }
-        let port = i32::from(port_of(number(field.start.saturating_sub(4)), &host, number(field.end)));
-        for part in
-            [body.get(done..field.start).unwrap_or_default(), &length, own.as_bytes(), &port.to_be_bytes()]
-        {
-            out.extend_from_slice(part);
-        }
+        let (own, port) = address_of(number(field.start.saturating_sub(4)), &host, number(field.end));
+        out.extend_from_slice(body.get(done..field.start).unwrap_or_default());
+        write::length(Some(own.as_ref().len()), 2, is_flexible, &mut out);
+        out.extend_from_slice(own.as_ref().as_bytes());
+        out.extend_from_slice(&i32::from(port).to_be_bytes());
         done = field.end + 4;
     }
     out.extend_from_slice(body.get(done..).unwrap_or_default());
@@ -92,12 +88,15 @@ mod tests {
                 with(host.to_owned().into(), port).encode(&mut frame, version).unwrap();
                 frame.freeze()
             };
-            let replaced = replace((message, version), frame(old, 9092), new, |node, host, port| {
+            let replaced = replace((message, version), frame(old, 9092), |node, host, port| {
                 assert_eq!((node, host, port), (7, old, 9092));
-                50_000
+                (new, 50_000)
             });
             assert_eq!(replaced.unwrap(), frame(new, 50_000), "API {key}, version {version}");
-            assert_eq!(replace((message, version), frame("", -1), new, |_, _, _| 1).unwrap(), frame("", -1));
+            assert_eq!(
+                replace((message, version), frame("", -1), |_, _, _| (new, 1)).unwrap(),
+                frame("", -1)
+            );
         }
     }
 

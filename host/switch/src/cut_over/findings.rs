@@ -45,6 +45,9 @@ pub(super) fn of_earlier_run(route: &Route, scope: &Scope, target: &str) -> Find
         Stage::Promoting | Stage::Left if route.attempt.target != target => Some(format!("the clients of the source's gateways have moved to {to}")),
         Stage::Promoting => None,
         Stage::Left => left.map(|topics| format!("the clients have moved to {to} already; move {topics} without --live")),
+        _ if route.has_abandoned(route.attempt.arrival.as_ref()) => Some(format!(
+            "the copies were promoted after a fail-over had given the target up, so they lack all later records; delete them and the topic {GATEWAYS_TOPIC} there, restart the gateways, and repeat the command"
+        )),
         _ => Some("the topics have moved without --live, and the gateways still serve the source; restart the applications at the target, and repeat the command without --live to find the records that they have written since".to_owned()),
     };
     Findings { problems: Vec::from_iter(problem), ..Findings::default() }

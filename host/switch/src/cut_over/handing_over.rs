@@ -16,7 +16,7 @@ use crate::handover::Handover;
 use crate::lock;
 use crate::route::{Arrival, Route};
 use crate::standby::{difference, with_origin};
-use crate::store::{Content, REGISTRATIONS};
+use crate::store::{Content, REGISTRATIONS, pieces};
 use crate::survey::Survey;
 use crate::usage::USED;
 
@@ -50,10 +50,11 @@ impl CutOver {
         let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
         let transactors = next_handover::transactors(&last, &survey, &lock(&self.adoption).adopted);
         let rest = next_handover::build(&last.handover, &survey, &copies, &lock(&self.progress).ends);
-        target.store.write(&Handover { transactors, idle: Some(idle), ..rest }.entries(&prefix)?).await?;
+        target.store.write(&pieces(&prefix, &Handover { transactors, idle: Some(idle), ..rest })?).await?;
 
         let addresses = self.reports(&route)?.into_iter().flat_map(|report| report.bootstrap).collect();
-        let arrival = Arrival { source: source.id().await?.clone(), addresses, handover: prefix };
+        let arrival =
+            Arrival { source: source.id().await?.clone(), addresses, handover: prefix, is_forced: false };
         let attempt = &mut lock(&self.progress).route.attempt;
         (attempt.topics, attempt.era, attempt.arrival) = (scope.topics.clone(), era, Some(arrival));
         Ok(())

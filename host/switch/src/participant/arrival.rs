@@ -9,8 +9,12 @@ use crate::site::Site;
 /// Returns true if the clients have moved from `here` to `there`.
 pub(super) fn have_arrived(here: &Site, there: &Site) -> bool {
     let (Ok(ours), Ok(theirs)) = (here.route(), there.route()) else { return false };
+    if theirs.has_abandoned(ours.arrival.as_ref()) {
+        return true;
+    }
     let Some(arrival) = later_arrival(&ours, &theirs) else { return false };
-    here.id.get().map_or_else(|| has_address(here, arrival), |id| *id == arrival.source)
+    let id = here.id.get().filter(|_| !arrival.source.is_empty());
+    id.map_or_else(|| has_address(here, arrival), |id| *id == arrival.source)
 }
 
 /// Fails if `here` has no records, and this may be no first start.
@@ -38,7 +42,8 @@ pub(super) fn check_first_start(here: &Site, there: &Site) -> anyhow::Result<()>
 }
 
 fn later_arrival<'a>(ours: &Route, theirs: &'a Route) -> Option<&'a Arrival> {
-    theirs.arrival.as_ref().filter(|_| theirs.era > ours.era && theirs.stage != Stage::Left)
+    let arrival = theirs.arrival.as_ref();
+    arrival.filter(|_| theirs.era > ours.era && theirs.stage != Stage::Left && !ours.has_abandoned(arrival))
 }
 
 fn has_address(site: &Site, arrival: &Arrival) -> bool {

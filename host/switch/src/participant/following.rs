@@ -90,6 +90,7 @@ impl Following<'_, '_> {
         };
         if let Some(renewal) = renewal {
             self.own.gate.renew(renewal);
+            lock(&self.own.holds).follow(&route, true);
             if !self.own.has_served.swap(true, Relaxed) && !self.here.copied_clusters()?.is_empty() {
                 tracing::warn!(
                     cluster = self.here.address(),
@@ -113,6 +114,7 @@ impl Following<'_, '_> {
             );
         }
         gate.follow(route);
+        lock(&self.own.holds).follow(route, gate.has_lease());
         if route.stage != Stage::Left {
             return Ok(());
         }

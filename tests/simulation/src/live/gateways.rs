@@ -56,8 +56,15 @@ pub(crate) async fn run(number: usize, handle: Arc<Handle>) -> Exit {
         own: bootstrap(side).cluster(),
         logins: Logins::read(None, Security::default(), &listener.protection, "").unwrap(),
     });
-    let config =
-        Config { cluster, target: Some(target), listener, limits: Default::default(), metrics: None };
+    let config = Config {
+        cluster,
+        target: Some(target),
+        listener,
+        broker_names: None,
+        balancers: Default::default(),
+        limits: Default::default(),
+        metrics: None,
+    };
     let (sender, clients) = unbounded_channel();
     match Gateway::simulate(config, Arc::clone(&MODULES), clients).await {
         Ok(gateway) => *handle.serving.lock().unwrap() = Some(gateway),

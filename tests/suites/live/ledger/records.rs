@@ -7,8 +7,8 @@ use verbatim_tests::migration::live::Application;
 
 /// A committed record. Its key is the partition to which its producer wrote it.
 pub(in crate::live) struct Stored {
-    pub(super) key: usize,
-    pub(super) offset: u64,
+    pub(in crate::live) key: usize,
+    pub(in crate::live) offset: u64,
     pub(in crate::live) value: String,
 }
 

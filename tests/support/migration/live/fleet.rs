@@ -93,14 +93,16 @@ impl Fleet {
         let (Pace { partitions, interval_ms }, folder) = (pace, site.clusters.folder());
         let create = |topic: &str| site.active().run(&format!("create {topic} {partitions} -1"));
         create(INPUT)?;
-        let ((sender, lines), bootstrap) = (mpsc::channel(), site.balancer.address.to_string());
+        let ((sender, lines), bootstrap) = (mpsc::channel(), site.bootstrap.clone());
         let (applications, errors, notices, started, processes) = Default::default();
         let mut fleet =
             Self { applications, errors, notices, bootstrap, partitions, started, processes, lines };
         for &(family, roles) in roles {
             let (mut command, sender) = (family.command()?, sender.clone());
             command.args([INPUT, &partitions.to_string(), &interval_ms.to_string()]).current_dir(folder);
-            command.stderr(File::create(folder.join(format!("{family:?}.log")))?);
+            command
+                .envs(site.variables.clone())
+                .stderr(File::create(folder.join(format!("{family:?}.log")))?);
             let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
             let output = BufReader::new(child.stdout.take().context("no standard output")?);
             thread::spawn(move || {

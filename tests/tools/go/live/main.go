@@ -4,6 +4,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log"
@@ -76,6 +78,11 @@ func (a application) report(record *kgo.Record) {
 
 func (a application) options(more ...kgo.Opt) []kgo.Opt {
 	prefix := func() string { return time.Now().Format("15:04:05.000 ") + a.name + " " }
+	if authority, err := os.ReadFile(os.Getenv("LIVE_AUTHORITY")); err == nil {
+		trusted := x509.NewCertPool()
+		trusted.AppendCertsFromPEM(authority)
+		more = append(more, kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}))
+	}
 	return append(more,
 		kgo.SeedBrokers(strings.Split(a.bootstrap, ",")...),
 		// A load balancer without gateways closes new connections.

@@ -91,7 +91,10 @@ impl Actions<'_> {
     }
 
     pub(in crate::migration) async fn switch(self) -> anyhow::Result<()> {
-        ensure!(self.cut_over()?.switch().await?, "another command has switched the gateways since");
+        ensure!(
+            self.cut_over()?.switch().await?,
+            "another command has switched the gateways since, or a fail-over has given the target up"
+        );
         Ok(())
     }
 

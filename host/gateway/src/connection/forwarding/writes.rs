@@ -12,6 +12,7 @@ use verbatim_protocol::{ApiKey, Request};
 use verbatim_switch::Pass;
 
 use super::{Forwarder, admit, forwarded, upstream};
+use crate::ends::BatchLengths;
 use crate::produce::{self, Judged};
 use crate::rules::Rules;
 use crate::translation::producers;
@@ -34,6 +35,7 @@ impl<'a> Forwarder<'a> {
         request.transactional_id.iter().for_each(|id| era.usage.renew(id));
         let mut sent = Forwarded {
             producer: producers::id(&request),
+            written: if shared.target.is_some() { BatchLengths::of(&request) } else { Default::default() },
             is_unwanted,
             ..forwarded(&frame, Arc::clone(&era), Some(pass))
         };

@@ -1,0 +1,108 @@
+//! `verbatim gateway --accept-lost-state` and `--fail-over-from`, which let the gateways serve again and exit.
+
+use anyhow::Context as _;
+use serde_json::json;
+use verbatim_admin::connect::{Side, reach};
+use verbatim_gateway::{Config, FailedOver, Losses, Recovered};
+use verbatim_protocol::names::first_of;
+
+use super::super::output::{Output, table};
+use super::super::text::counted;
+use super::super::values::address::brokers;
+use super::super::values::{missing, wrong};
+use super::options::{PLACE, target_side};
+
+const OPTION: &str = "fail-over-from";
+
+pub(super) async fn accept_loss(config: &Config, output: Output) -> anyhow::Result<()> {
+    reach(&config.cluster.own, Side::CLUSTER).await?;
+    let Recovered { cluster, topics } =
+        verbatim_gateway::accept_loss(config).await.context("cannot accept the lost state")?;
+    let text = format!(
+        "gateways may serve {cluster} again, and {}; start one for it that no client can reach, deploy any missing rules, and then start the others",
+        rules(&topics)
+    );
+    output.write("accepted", &json!({ "cluster": cluster, "topics": topics }), || text)
+}
+
+pub(super) async fn fail_over(
+    config: &Config,
+    (lost, lost_records_max): (&str, Option<u32>),
+    is_dry_run: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    let target = config
+        .target
+        .as_ref()
+        .ok_or_else(|| missing(PLACE, "target", "a fail-over needs both clusters of the gateways"))?;
+    let named = Vec::from_iter(brokers(PLACE, OPTION, lost)?.iter().map(ToString::to_string));
+    let (clusters, is_to_target, side) = match [&config.cluster, target]
+        .map(|one| named.iter().all(|address| one.own.bootstrap.contains(address)))
+    {
+        [true, _] => ([&config.cluster, target], true, target_side()),
+        [_, true] => ([target, &config.cluster], false, Side::CLUSTER),
+        _ => return Err(wrong(PLACE, OPTION, lost, "an address in --bootstrap-server or in --target").into()),
+    };
+    reach(&clusters[1].own, side).await?;
+    tracing::info!("checking that {lost} is lost, and waiting up to 40 seconds for the gateways' reports");
+    let (Recovered { cluster, topics }, result) =
+        verbatim_gateway::fail_over(clusters, is_to_target, lost_records_max, is_dry_run)
+            .await
+            .context("cannot fail over")?;
+    let mut lines = match &result {
+        FailedOver::Resumed => vec![format!("No client has used {lost}, so nothing is lost.")],
+        FailedOver::Switched(losses) => describe(losses, &cluster),
+    };
+    lines.push(match is_dry_run {
+        true => format!("Nothing was changed. Without --dry-run, the gateways will serve {cluster}."),
+        false => format!("The gateways now serve {cluster}, where {}.", rules(&topics)),
+    });
+    let topics = (!is_dry_run).then_some(topics);
+    let fields =
+        json!({ "cluster": cluster, "dry_run": is_dry_run, "topics_with_rules": topics, "result": result });
+    output.write("failed-over", &fields, || lines)
+}
+
+fn rules(topics: &[String]) -> String {
+    match topics.len() {
+        0 => "no topic has a rule".to_owned(),
+        count => format!("only these topics have rules: {}", first_of(topics, count)),
+    }
+}
+
+fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
+    let mut rows = vec![Vec::from(["PARTITION", "LOST OFFSETS", "NEW RECORDS FROM"].map(str::to_owned))];
+    rows.extend(losses.offsets.iter().map(|one| {
+        let lost =
+            if one.to > one.from { format!("{} to {}", one.from, one.to - 1) } else { "unknown".to_owned() };
+        vec![format!("{}-{}", one.topic, one.partition), lost, one.next.to_string()]
+    }));
+    let mut lines = if losses.offsets.is_empty() { Vec::new() } else { table(&rows) };
+    let lost = counted(losses.offsets.iter().map(|one| one.to.abs_diff(one.from)).sum(), "offset");
+    lines.push(match losses.is_exact {
+        true => format!("{cluster} lacks the records of {lost} that clients or the mirror have seen."),
+        false => format!("{cluster} lacks the records of at least {lost}. Not all gateways have reported, so more may be lost."),
+    });
+    let lists = [
+        (
+            &losses.missing_topics,
+            "These topics have no copy, and are lost entirely; create them, and then restart their applications",
+        ),
+        (
+            &losses.missing_partitions,
+            "These partitions have no copy; add them, and then restart their consumers",
+        ),
+        (
+            &losses.groups_without_commits,
+            "These groups have no commits there, so their consumers continue at auto.offset.reset",
+        ),
+        (
+            &losses.unpromoted,
+            "These copies must first be promoted, with `verbatim promote --allow-missing-records`",
+        ),
+    ];
+    for (names, text) in lists.into_iter().filter(|(names, _)| !names.is_empty()) {
+        lines.push(format!("{text}: {}", first_of(Vec::from_iter(names), names.len())));
+    }
+    lines
+}

@@ -1,0 +1,176 @@
+//! The metrics of a gateway.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use verbatim_monitor::{Family, Kind, MetricsWriter, PROBLEMS};
+use verbatim_switch::Stage;
+
+use crate::config::Role;
+use crate::shared::Shared;
+
+const CONNECTIONS: Family = Family {
+    name: "verbatim_gateway_connections",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of connections from clients.",
+};
+const REFUSED: Family = Family {
+    name: "verbatim_gateway_refused_connections_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Connections that were refused because of a limit.",
+};
+const REQUESTS: Family = Family {
+    name: "verbatim_gateway_requests_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Requests that were forwarded to brokers.",
+};
+const BYTES: Family = Family {
+    name: "verbatim_gateway_forwarded_bytes_total",
+    kind: Kind::Counter,
+    labels: &["direction"],
+    help: "Bytes of forwarded requests and responses.",
+};
+const BATCHES: Family = Family {
+    name: "verbatim_gateway_batches_total",
+    kind: Kind::Counter,
+    labels: &["verdict"],
+    help: "Batches for topics with modules: accepted, changed or refused.",
+};
+const BROKERS: Family = Family {
+    name: "verbatim_gateway_brokers",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of running brokers, when the cluster last named them.",
+};
+const LEASE: Family = Family {
+    name: "verbatim_gateway_lease_seconds",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Time for which the gateway still forwards writes without reading the deployments again.",
+};
+const CLIENTS: Family = Family {
+    name: "verbatim_gateway_clients",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of connected clients that differ in user, client id or host.",
+};
+const REFUSALS: Family = Family {
+    name: "verbatim_gateway_refusals_total",
+    kind: Kind::Counter,
+    labels: &["module"],
+    help: "Batches that a module has refused, or on which it has failed.",
+};
+const STAGE: Family = Family {
+    name: "verbatim_gateway_stage",
+    kind: Kind::Gauge,
+    labels: &["stage"],
+    help: "1 for the stage of the route that the gateway follows, otherwise 0.",
+};
+const SERVES: Family = Family {
+    name: "verbatim_gateway_cluster",
+    kind: Kind::Gauge,
+    labels: &["option", "cluster"],
+    help: "1 for the cluster that the clients use, and 0 for the other one.",
+};
+const SWITCHES: Family = Family {
+    name: "verbatim_gateway_switches",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of switches that the clients have gone through, also before the start of this gateway.",
+};
+const HOLDS: Family = Family {
+    name: "verbatim_gateway_holds_total",
+    kind: Kind::Counter,
+    labels: &["outcome"],
+    help: "Holds that have ended: switched or fell-back.",
+};
+const HOLD: Family = Family {
+    name: "verbatim_gateway_hold_seconds",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Time for which the present hold has delayed clients, or 0.",
+};
+const LAST_HOLD: Family = Family {
+    name: "verbatim_gateway_last_hold_seconds",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Time for which the last hold has delayed clients.",
+};
+
+pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
+    let counters = &shared.counters;
+    out.one(&PROBLEMS, shared.problems.all().len().try_into().ok())?;
+    out.one(&CONNECTIONS, Some(counters.connections()))?;
+    out.one(&REFUSED, Some(counters.refused_connections.get()))?;
+    out.one(&REQUESTS, Some(counters.requests.get()))?;
+    let bytes = [("request", &counters.request_bytes), ("response", &counters.response_bytes)];
+    let batches =
+        [("accepted", &counters.accepted), ("changed", &counters.changed), ("refused", &counters.refused)];
+    for (family, all) in [(&BYTES, &bytes[..]), (&BATCHES, &batches[..])] {
+        out.family(family, |series| {
+            all.iter().try_for_each(|(label, counter)| series.number(&[label], counter.get()))
+        })?;
+    }
+    out.one(
+        &BROKERS,
+        shared
+            .brokers
+            .status(shared.active().role)
+            .iter()
+            .filter(|broker| broker.is_running)
+            .count()
+            .try_into()
+            .ok(),
+    )?;
+    out.one(&LEASE, Some(shared.switch.gate.lease_left().as_secs()))?;
+    out.one(&CLIENTS, shared.clients.count().try_into().ok())?;
+    // Without a series at 0, a rate would miss the first refusals.
+    let rules = shared.rules.borrow().clone();
+    let names =
+        rules.topics.values().filter_map(|topic| topic.selection.as_ref().ok()).flat_map(|one| one.names());
+    let mut refusals = BTreeMap::from_iter(names.map(|name| (name.clone(), 0)));
+    refusals.extend(counters.refusals().clone());
+    out.family(&REFUSALS, |series| {
+        refusals.iter().try_for_each(|(name, count)| series.number(&[name], *count))
+    })
+}
+
+pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
+    let (gate, holds) = (&shared.switch.gate, shared.switch.holds());
+    let (era, stage) = (gate.era(), gate.stage());
+    out.family(&STAGE, |series| {
+        Stage::ALL.into_iter().try_for_each(|one| series.number(&[one.name()], (one == stage).into()))
+    })?;
+    out.family(&SERVES, |series| {
+        shared.sides().try_for_each(|side| {
+            let option = if side.role == Role::Target { "target" } else { "bootstrap-server" };
+            series.number(&[option, &side.address()], (side.role == shared.side(&era).role).into())
+        })
+    })?;
+    out.one(&SWITCHES, Some(era.number.into()))?;
+    out.family(&HOLDS, |series| {
+        series.number(&["switched"], holds.switched)?;
+        series.number(&["fell-back"], holds.fell_back)
+    })?;
+    out.family(&HOLD, |series| series.time(&[], holds.present().unwrap_or_default()))?;
+    out.family(&LAST_HOLD, |series| holds.last.map_or(Ok(()), |time| series.time(&[], time)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_has_each_metric() {
+        let page = include_str!("../../../../docs/reference/metrics.md");
+        let of_traffic = [CONNECTIONS, REFUSED, REQUESTS, BYTES, BATCHES, BROKERS, LEASE, CLIENTS, REFUSALS];
+        for Family { name, help, .. } in
+            of_traffic.into_iter().chain([STAGE, SERVES, SWITCHES, HOLDS, HOLD, LAST_HOLD])
+        {
+            assert!(page.lines().any(|row| row.contains(name) && row.contains(help)), "{name}");
+        }
+    }
+}

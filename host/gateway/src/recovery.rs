@@ -1,0 +1,50 @@
+//! The commands that let gateways serve again after a loss. They have a gateway's options, and serve no clients.
+
+use verbatim_switch::{FailOver, FailedOver, Site};
+
+use crate::config::{Access, Config};
+use crate::side::own_config;
+use crate::table::Table;
+
+/// The cluster that gateways may serve.
+pub struct Recovered {
+    /// Its addresses.
+    pub cluster: String,
+    /// Its topics with rules.
+    pub topics: Vec<String>,
+}
+
+impl Recovered {
+    fn at(site: &Site) -> Self {
+        let topics = Table::new(site.settings(0).unwrap_or_default()).topics().into_keys().collect();
+        Self { cluster: site.address(), topics }
+    }
+}
+
+fn open(access: &Access) -> Site {
+    Site::new(&own_config(&access.own))
+}
+
+/// Lets gateways serve a cluster whose topic has lost records.
+///
+/// # Errors
+/// A cluster or its topic of the gateways cannot be used.
+pub async fn accept_loss(config: &Config) -> anyhow::Result<Recovered> {
+    let (bootstrap, target) = (open(&config.cluster), config.target.as_ref().map(open));
+    bootstrap.accept_loss(target.as_ref()).await.map(Recovered::at)
+}
+
+/// Lets gateways serve the second of these clusters, because the first one is lost.
+///
+/// # Errors
+/// The first cluster answers, the second cannot be used, or it is unknown what is lost.
+pub async fn fail_over(
+    [lost, survivor]: [&Access; 2],
+    is_to_target: bool,
+    lost_records_max: Option<u32>,
+    is_dry_run: bool,
+) -> anyhow::Result<(Recovered, FailedOver)> {
+    let (lost, survivor) = (&open(lost), &open(survivor));
+    let result = FailOver { lost, survivor, is_to_target, lost_records_max, is_dry_run }.run().await?;
+    Ok((Recovered::at(survivor), result))
+}

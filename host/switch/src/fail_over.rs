@@ -1,0 +1,193 @@
+//! Lets the gateways serve one of their clusters, because the other one is lost. It can be repeated after any interruption.
+//!
+//! If the clients have used the lost cluster, this is a switch without a handover of groups and producers. Consumers keep their positions,
+//! so each log is first extended to the highest offset that a client may know.
+
+mod losses;
+mod roll_call;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use uuid::Uuid;
+use verbatim_client::BoxFuture;
+use verbatim_protocol::clock::now_ms;
+
+pub use self::losses::Losses;
+use self::roll_call::RollCall;
+use crate::era::ERAS;
+use crate::handover::Handover;
+use crate::named;
+use crate::producer_ids::ERA_MAX;
+use crate::route::{Arrival, Route, Stage, Timeline};
+use crate::site::Site;
+use crate::standby::{difference, with_origin};
+use crate::store::pieces;
+
+/// The time in which a cluster that is not lost answers.
+const SILENCE: Duration = Duration::from_secs(8);
+
+pub struct FailOver<'a> {
+    pub lost: &'a Site,
+    pub survivor: &'a Site,
+    /// True if the survivor is the gateways' `--target`.
+    pub is_to_target: bool,
+    /// The operator's limit for the records that a partition has lost, for gateways that cannot tell.
+    pub lost_records_max: Option<u32>,
+    pub is_dry_run: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "outcome")]
+pub enum FailedOver {
+    /// No client has used the lost cluster, and all continue as before the hold.
+    Resumed,
+    Switched(Losses),
+}
+
+impl FailOver<'_> {
+    pub fn run(&self) -> BoxFuture<'_, anyhow::Result<FailedOver>> {
+        Box::pin(async move {
+            self.survivor.prepare().await?;
+            if let Some(loss) = self.survivor.loss() {
+                bail!(loss);
+            }
+            let route = self.survivor.read_route().await?;
+            if route.stage < Stage::Promoting && self.is_in_use(&route).await? {
+                return self.earlier_result(&route);
+            }
+            self.ensure_lost().await?;
+            let called = RollCall::hold(self, &route).await?;
+            if called.is_complete() && called.reports.is_empty() {
+                self.resume(&route).await?;
+                return Ok(FailedOver::Resumed);
+            }
+            ensure!(called.is_complete() || self.lost_records_max.is_some(), called.refusal());
+            self.switch(&route, &called).await.map(FailedOver::Switched)
+        })
+    }
+
+    async fn is_in_use(&self, route: &Route) -> anyhow::Result<bool> {
+        Ok(route.era > 0 || !self.is_to_target || self.survivor.has_running(|_| true).await?)
+    }
+
+    fn earlier_result(&self, route: &Route) -> anyhow::Result<FailedOver> {
+        match &route.arrival {
+            _ if route.has_abandoned(route.attempt.arrival.as_ref()) => Ok(FailedOver::Resumed),
+            Some(Arrival { is_forced: true, .. }) => {
+                self.survivor.store.whole(&losses_prefix(route.era)).map(FailedOver::Switched)
+            }
+            _ => bail!(
+                "gateways serve {} already, so there is nothing to fail over; name the cluster that is lost",
+                self.survivor.address()
+            ),
+        }
+    }
+
+    async fn ensure_lost(&self) -> anyhow::Result<()> {
+        ensure!(
+            !matches!(timeout(SILENCE, self.lost.store.sync()).await, Ok(Ok(()))),
+            "{} answers, so it is not lost; if gateways cannot reach it, restore their connection, or stop its brokers and repeat the command",
+            self.lost.address()
+        );
+        Ok(())
+    }
+
+    /// Ends the hold of an attempt whose promotion may have happened. The mark makes gateways ignore that, if its cluster returns.
+    async fn resume(&self, route: &Route) -> anyhow::Result<()> {
+        let abandoned = route.attempt.arrival.as_ref().map(|arrival| arrival.handover.clone());
+        self.decide(&Route { abandoned, ..route.then(Stage::Serving) }).await
+    }
+
+    async fn switch(&self, route: &Route, called: &RollCall) -> anyhow::Result<Losses> {
+        let eras = called.reports.iter().map(|report| report.era).chain([route.era, route.attempt.era]);
+        let (era, store) = (eras.max().unwrap_or(0).saturating_add(1), &self.survivor.store);
+        ensure!(era <= ERA_MAX, "gateways can switch {ERA_MAX} times");
+        let source = self.lost_id(route, called)?;
+        let earlier = store.whole(&losses_prefix(era)).unwrap_or_default();
+        let (losses, topic_ids) = Losses::find(self, route, called, &earlier).await?;
+        if self.is_dry_run {
+            return Ok(losses);
+        }
+        let unpromoted = named(&losses.unpromoted);
+        ensure!(
+            unpromoted.is_none(),
+            "these copies are not promoted: {}; run `verbatim promote --allow-missing-records` for them first",
+            unpromoted.unwrap_or_default()
+        );
+        // After an interruption, the logs no longer show where they have ended.
+        let stored = store.under(&losses_prefix(era));
+        let due =
+            pieces(&losses_prefix(era), &losses)?.into_iter().filter_map(|(key, value)| Some((key, value?)));
+        store.write(&difference(stored, due.collect())).await?;
+        let skipped = self.survivor.copies.skip_to(&losses.ends()).await;
+        skipped.map_err(anyhow::Error::msg).context("cannot use up the lost offsets")?;
+        let rules = self.survivor.standby_of(&source);
+        if !rules.is_empty() {
+            store.write(&with_origin(&source, difference(self.survivor.rules(), rules))).await?;
+        }
+        let handover = self.hand_over(era, topic_ids, &losses).await?;
+        let addresses = called.reports.iter().flat_map(|report| &report.bootstrap);
+        let addresses = addresses.chain(&self.lost.cluster.config().bootstrap).cloned().collect();
+        ensure!(
+            called.reports == self.last_reports(route),
+            "a gateway has changed its report meanwhile; repeat the command"
+        );
+        let next = Route {
+            era,
+            arrival: Some(Arrival { source, addresses, handover, is_forced: true }),
+            attempt: Default::default(),
+            switched: Timeline::default().after(Stage::Serving, now_ms()),
+            ..route.then(Stage::Serving)
+        };
+        self.decide(&next).await.map(|()| losses)
+    }
+
+    /// Stores a handover that fences all transactional producers, and returns the beginning of its keys.
+    async fn hand_over(
+        &self,
+        era: u16,
+        topic_ids: BTreeMap<u128, u128>,
+        losses: &Losses,
+    ) -> anyhow::Result<String> {
+        let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
+        let stayed = losses.missing_topics.clone();
+        let handover = Handover { at_ms: now_ms(), topic_ids, stayed, ..Handover::default() };
+        self.survivor.store.write(&pieces(&prefix, &handover)?).await.map(|()| prefix)
+    }
+
+    /// Returns the id of the lost cluster, which is empty if nothing tells it.
+    fn lost_id(&self, route: &Route, called: &RollCall) -> anyhow::Result<String> {
+        if route.stage >= Stage::Promoting {
+            return Ok(route.attempt.target.clone());
+        } else if let Some(report) = called.reports.first() {
+            return Ok(report.cluster.clone());
+        }
+        let mut clusters = self.survivor.copied_clusters()?;
+        ensure!(
+            clusters.len() < 2,
+            "{} has the rules of several clusters, and no gateway tells which of them is lost; restart the gateways with it as --bootstrap-server instead",
+            self.survivor.address()
+        );
+        Ok(clusters.pop_first().unwrap_or_default())
+    }
+
+    async fn decide(&self, next: &Route) -> anyhow::Result<()> {
+        if self.is_dry_run {
+            return Ok(());
+        }
+        self.ensure_lost().await?;
+        ensure!(
+            self.survivor.propose(next).await?,
+            "another process has changed the route; repeat the command"
+        );
+        Ok(())
+    }
+}
+
+fn losses_prefix(era: u16) -> String {
+    format!("{ERAS}{era}/lost/")
+}

@@ -1,0 +1,78 @@
+//! Waits until each gateway has either reported what its clients know of the lost cluster, or shown that it never left the survivor.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::FailOver;
+use crate::gate::LEASE;
+use crate::last_report::LastReport;
+use crate::named;
+use crate::report::gateway_of;
+use crate::route::{Route, Stage};
+
+/// A gateway reports when its lease has ended.
+const REPORTED_MAX: Duration = LEASE.saturating_add(Duration::from_secs(10));
+const INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct RollCall {
+    pub(super) reports: Vec<LastReport>,
+    /// The names of the gateways that have not answered, or `None` if not even these are known.
+    pub(super) silent: Option<Vec<String>>,
+}
+
+impl RollCall {
+    pub(super) async fn hold(command: &FailOver<'_>, route: &Route) -> anyhow::Result<Self> {
+        let (site, begun) = (command.survivor, Instant::now());
+        let is_held = route.stage == Stage::Promoting;
+        let first = site.reports()?;
+        // Each gateway has confirmed the step before the promotion.
+        let in_hold = first.iter().filter(|(_, one)| is_held && one.step >= route.step.saturating_sub(1));
+        let in_hold =
+            BTreeMap::from_iter(in_hold.map(|(key, one)| (gateway_of(key).to_owned(), one.address.clone())));
+        loop {
+            let reports = command.last_reports(route);
+            let mut silent = in_hold.clone();
+            silent.extend(reports.iter().flat_map(|report| report.peers.clone()));
+            reports.iter().for_each(|report| _ = silent.remove(&report.gateway));
+            let now = site.reports()?;
+            let staying = now.iter().filter(|(key, one)| is_held && first.get(*key) != Some(one));
+            staying.for_each(|(key, _)| _ = silent.remove(gateway_of(key)));
+            let is_known = !reports.is_empty() || !in_hold.is_empty();
+            let called = Self { reports, silent: is_known.then(|| silent.into_values().collect()) };
+            if called.is_complete() || begun.elapsed() > REPORTED_MAX {
+                return Ok(called);
+            }
+            sleep(INTERVAL).await;
+            site.store.sync().await?;
+        }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.silent.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    pub(super) fn refusal(&self) -> String {
+        let who = named(self.silent.iter().flatten())
+            .map_or_else(|| "no gateway has".to_owned(), |names| format!("gateway {names} has not"));
+        format!(
+            "{who} reported which offsets its clients know, so consumers could skip new records; let it reach the remaining cluster and repeat the command, or, if it was killed or restarted, add --lost-records-max with the most records that one partition can have lost"
+        )
+    }
+}
+
+impl FailOver<'_> {
+    /// Returns the reports about the lost cluster since the survivor was last in use.
+    pub(super) fn last_reports(&self, route: &Route) -> Vec<LastReport> {
+        let mut reports = self.survivor.last_reports();
+        let addresses = &self.lost.cluster.config().bootstrap;
+        reports.retain(|report| match route.stage {
+            Stage::Promoting | Stage::Left => {
+                report.cluster == route.attempt.target && report.era > route.era
+            }
+            _ => report.bootstrap.iter().any(|address| addresses.contains(address)),
+        });
+        reports
+    }
+}

@@ -1,0 +1,43 @@
+//! What a gateway that has lost its cluster stores at the other one, for a [`FailOver`](crate::FailOver).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::ends::TopicEnds;
+use crate::site::Site;
+use crate::store::{Entry, LAST_REPORTS};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastReport {
+    /// The id of the gateway's process.
+    pub(crate) gateway: String,
+    /// The id of the lost cluster, and the gateway's addresses of it.
+    pub(crate) cluster: String,
+    pub(crate) bootstrap: Vec<String>,
+    pub(crate) era: u16,
+    /// The names of all gateways that served it last, by their ids.
+    pub(crate) peers: BTreeMap<String, String>,
+    /// With the ids that the clients know.
+    pub(crate) topics: BTreeMap<String, TopicEnds>,
+    pub(crate) groups: BTreeSet<String>,
+}
+
+/// Returns the beginning of the keys with the reports about a cluster.
+pub(crate) fn prefix(cluster: &str) -> String {
+    format!("{LAST_REPORTS}{cluster}/")
+}
+
+impl Site {
+    /// Returns the reports that are completely stored here.
+    pub(crate) fn last_reports(&self) -> Vec<LastReport> {
+        let keys = self.store.under(LAST_REPORTS).into_keys();
+        let each = BTreeSet::from_iter(keys.filter_map(|key| Some(format!("{}/", key.rsplit_once('/')?.0))));
+        each.iter().filter_map(|prefix| self.store.whole(prefix).ok()).collect()
+    }
+
+    /// Returns the records that delete the reports about a cluster.
+    pub(crate) fn without_last_reports(&self, cluster: &str) -> Vec<Entry> {
+        self.store.removal(&prefix(cluster))
+    }
+}

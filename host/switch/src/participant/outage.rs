@@ -1,0 +1,106 @@
+//! Prepares for the loss of the cluster in use, and keeps one that was given up from being served again.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::arrival::have_arrived;
+use super::{Participant, WATCH_INTERVAL};
+use crate::ends::TopicEnds;
+use crate::gate::PROVISIONAL;
+use crate::last_report::{self, LastReport};
+use crate::route::{Attempt, Route, Stage};
+use crate::site::Site;
+use crate::store::pieces;
+use crate::usage::Resource;
+
+/// Longer than a read takes, so that one which ends later has begun after the report.
+const READ_MAX: Duration = Duration::from_secs(6);
+
+impl Participant {
+    pub(super) async fn keep_guarding(&self, here: &Site, there: Option<&Site>) -> Infallible {
+        let (Some(there), mut stored) = (there, None) else { return std::future::pending().await };
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            let Some(read_ago) = here.store.content().read_at.map(|at| at.elapsed()) else { continue };
+            // The status page reports both clusters' errors, and the next round tries again.
+            if self.gate.has_lease() {
+                stored = None;
+                _ = remove_outdated(here, there, read_ago).await;
+                _ = close_former(here, there).await;
+            } else if read_ago > PROVISIONAL
+                && let Ok(report) = self.last_report()
+                && stored.as_ref() != Some(&report)
+                && store(there, &report).await.is_ok()
+            {
+                stored = Some(report);
+            }
+        }
+    }
+
+    /// Stores what the clients know at the other cluster, because the gateway ends without a response from the one in use.
+    pub async fn leave_last_report(&self) -> anyhow::Result<()> {
+        let other = if self.is_second(&self.gate.era()) { Some(&self.first) } else { self.second.as_ref() };
+        match other {
+            Some(there) => store(there, &self.last_report()?).await,
+            None => Ok(()),
+        }
+    }
+
+    fn last_report(&self) -> anyhow::Result<LastReport> {
+        let era = self.gate.era();
+        let cluster = era.site.id.get().filter(|_| self.has_served.load(Relaxed));
+        let topics = era.ends.all().into_iter().map(|(name, found)| {
+            (
+                name,
+                TopicEnds { id: era.handover.topic_ids.get(&found.id).copied().unwrap_or(found.id), ..found },
+            )
+        });
+        Ok(LastReport {
+            gateway: self.id.simple().to_string(),
+            cluster: cluster.context("the gateway has served no cluster")?.clone(),
+            bootstrap: era.site.cluster.config().bootstrap.clone(),
+            era: era.number,
+            peers: era.site.latest_gateways(era.number)?,
+            topics: topics.collect(),
+            groups: era.site.used_since(Resource::Group, 0),
+        })
+    }
+}
+
+async fn store(there: &Site, report: &LastReport) -> anyhow::Result<()> {
+    let own = format!("{}{}/", last_report::prefix(&report.cluster), report.gateway);
+    let new = pieces(&format!("{own}{}/", Uuid::new_v4().simple()), report)?;
+    there.store.write(&[new, there.store.removal(&own)].concat()).await?;
+    tracing::warn!(
+        other_cluster = there.address(),
+        "the cluster in use does not answer, so the gateway has stored the offsets that its clients know at the other one; if it is lost, fail over with `verbatim gateway --fail-over-from`"
+    );
+    Ok(())
+}
+
+/// Deletes the last reports about a cluster that has answered since.
+async fn remove_outdated(here: &Site, there: &Site, read_ago: Duration) -> anyhow::Result<()> {
+    let mut outdated = there.without_last_reports(here.id.get().context("the cluster has no id")?);
+    outdated.retain(|(key, _)| there.store.age(key) > Some(read_ago + READ_MAX));
+    there.store.write(&outdated).await
+}
+
+/// Tells a cluster that returns after a fail-over that its clients have left. Otherwise a gateway that reaches only that one would serve it.
+async fn close_former(here: &Site, former: &Site) -> anyhow::Result<()> {
+    let (ours, theirs) = (here.route()?, former.route()?);
+    let is_due = ours.arrival.as_ref().is_some_and(|arrival| arrival.is_forced)
+        && former.store.content().read_at.is_some_and(|at| at.elapsed() < READ_MAX)
+        && theirs.stage != Stage::Left
+        && have_arrived(former, here);
+    if is_due {
+        let (target, address) = (here.id().await?.clone(), here.address());
+        let attempt = Attempt { target, address, era: ours.era, arrival: ours.arrival, ..Attempt::default() };
+        former.propose(&Route { attempt, ..theirs.then(Stage::Left) }).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+{{/* What the pods of gateways and of a Job have in common. */}}
+
+{{- define "verbatim.selector" -}}
+app.kubernetes.io/name: verbatim
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "verbatim.labels" -}}
+{{ include "verbatim.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "verbatim.metadata" -}}
+name: {{ .Release.Name | quote }}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "verbatim.labels" . | nindent 2 }}
+{{- end }}
+
+{{/* The name of the Secret for each folder in /etc/verbatim, as YAML. A Job gets no logins of clients. */}}
+{{- define "verbatim.secrets" -}}
+{{- $all := dict "cluster" .Values.cluster.secret "target" .Values.target.secret "metrics" .Values.metrics.tlsSecret }}
+{{- if not .Values.job.command }}
+{{- $all = merge $all (dict "cluster-logins" .Values.cluster.loginsSecret "target-logins" .Values.target.loginsSecret "tls" .Values.listener.tlsSecret "listener" .Values.listener.secret) }}
+{{- end }}
+{{- range $folder, $secret := $all }}
+{{- if $secret }}
+{{ $folder }}: {{ $secret | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "verbatim.metricsListen" -}}
+{{ if .Values.metrics.tlsSecret }}0.0.0.0{{ else }}127.0.0.1{{ end }}:9644
+{{- end }}
+
+{{- define "verbatim.podMetadata" -}}
+labels:
+  {{- toYaml (merge (include "verbatim.labels" . | fromYaml) .Values.podLabels) | nindent 2 }}
+annotations:
+  {{- /* The program reads these files only at its start. */}}
+  {{- toYaml (merge (dict "checksum/files" (include "verbatim.files" . | sha256sum)) .Values.podAnnotations) | nindent 2 }}
+{{- end }}
+
+{{- define "verbatim.pod" -}}
+automountServiceAccountToken: false
+# The variables of a Service could be mistaken for options.
+enableServiceLinks: false
+securityContext:
+  {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $key := list "serviceAccountName" "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
+{{- with index $.Values $key }}
+{{ toYaml (dict $key .) }}
+{{- end }}
+{{- end }}
+volumes:
+  - name: tmp
+    emptyDir: {}
+  - name: files
+    configMap: { name: {{ .Release.Name | quote }} }
+  {{- range $folder, $secret := include "verbatim.secrets" . | fromYaml }}
+  - name: {{ $folder }}
+    secret: { secretName: {{ $secret | quote }}, defaultMode: 288 }
+  {{- end }}
+{{- end }}
+
+{{- define "verbatim.container" -}}
+name: verbatim
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+workingDir: /tmp
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - { name: tmp, mountPath: /tmp }
+  - { name: files, mountPath: /etc/verbatim/files, readOnly: true }
+  {{- /* Kubernetes updates whole folders, but no subPath. */}}
+  {{- range $folder, $secret := include "verbatim.secrets" . | fromYaml }}
+  - { name: {{ $folder }}, mountPath: /etc/verbatim/{{ $folder }}, readOnly: true }
+  {{- end }}
+{{- end }}
+
+{{/* Turns a dictionary into variables, and leaves out the empty ones. */}}
+{{- define "verbatim.env" -}}
+{{- range $name, $value := . }}
+{{- if $value }}
+- { name: {{ $name | quote }}, value: {{ $value | quote }} }
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "verbatim.files" -}}
+metrics.properties: |
+  ssl.certificate.location=/etc/verbatim/metrics/tls.crt
+  ssl.key.location=/etc/verbatim/metrics/tls.key
+{{- if not (or .Values.job.command .Values.listener.secret) }}
+listener.properties: |
+  {{- if hasSuffix "SSL" .Values.listener.protocol }}
+  ssl.certificate.location=/etc/verbatim/tls/tls.crt
+  ssl.key.location=/etc/verbatim/tls/tls.key
+  {{- end }}
+  {{- if hasPrefix "SASL" .Values.listener.protocol }}
+  sasl.enabled.mechanisms={{ .Values.listener.mechanisms }}
+  {{- end }}
+{{- end }}
+{{- end }}
