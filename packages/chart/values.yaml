@@ -65,6 +65,7 @@ metrics:
 
 job:
   # mirror or migrate. The chart adds --direct, both clusters and their logins.
+  # gateway or promote, for a runbook. They get the variables and the files of a gateway.
   command: ""
   args: []
 

@@ -95,7 +95,7 @@ impl Deployments {
             timeout(COPY_MAX, self.shared.switch.copy_rules()).await.map_err(Into::into).flatten()
         {
             requester.report(format!(
-                "the copy of the rules at --target is not current yet; the gateways keep trying: {error:#}"
+                "the copy of the rules at the other cluster is not current yet; the gateways keep trying: {error:#}"
             ));
         }
         Ok(())

@@ -34,7 +34,7 @@ pub async fn accept_loss(config: &Config) -> anyhow::Result<Recovered> {
     bootstrap.accept_loss(target.as_ref()).await.map(Recovered::at)
 }
 
-/// Lets gateways serve the second of these clusters, because the first one is lost.
+/// Lets gateways serve the second of these clusters, because the first one is lost. Also returns true if a gateway has followed.
 ///
 /// # Errors
 /// The first cluster answers, the second cannot be used, or it is unknown what is lost.
@@ -43,8 +43,9 @@ pub async fn fail_over(
     is_to_target: bool,
     lost_records_max: Option<u32>,
     is_dry_run: bool,
-) -> anyhow::Result<(Recovered, FailedOver)> {
+) -> anyhow::Result<(Recovered, FailedOver, bool)> {
     let (lost, survivor) = (&open(lost), &open(survivor));
-    let result = FailOver { lost, survivor, is_to_target, lost_records_max, is_dry_run }.run().await?;
-    Ok((Recovered::at(survivor), result))
+    let command = FailOver { lost, survivor, is_to_target, lost_records_max, is_dry_run };
+    let result = command.run().await?;
+    Ok((Recovered::at(survivor), result, !is_dry_run && command.is_followed().await))
 }

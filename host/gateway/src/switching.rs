@@ -69,7 +69,11 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
     while let Some(other) = shared.other_side(&shared.switch.gate.era()) {
         let looked = async {
             look_at(&shared, other).await?;
-            shared.switch.copy_rules().await.context("the copy of the rules at --target is not current")
+            shared
+                .switch
+                .copy_rules()
+                .await
+                .context("the copy of the rules at the other cluster is not current")
         };
         let remedy = "Clients do not need it, but a live migration does. Correct its options, or restart the gateway with only the cluster in use.";
         shared.problems.set("other cluster", looked.await.err(), remedy);

@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::Topics;
 use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 pub use self::losses::Losses;
 use self::roll_call::RollCall;
@@ -25,10 +27,11 @@ use crate::producer_ids::ERA_MAX;
 use crate::route::{Arrival, Route, Stage, Timeline};
 use crate::site::Site;
 use crate::standby::{difference, with_origin};
-use crate::store::pieces;
+use crate::store::{Entry, pieces};
 
 /// The time in which a cluster that is not lost answers.
 const SILENCE: Duration = Duration::from_secs(8);
+const OVERTAKEN: &str = "another process has changed the route; repeat the command";
 
 pub struct FailOver<'a> {
     pub lost: &'a Site,
@@ -87,13 +90,45 @@ impl FailOver<'_> {
         }
     }
 
+    /// Fails unless the cluster is silent, or its topic of the gateways is offline. A refusal is a response too.
     async fn ensure_lost(&self) -> anyhow::Result<()> {
+        let (lost, address) = (self.lost, self.lost.address());
+        let answers = async {
+            match lost.cluster.topics(Topics::Named(&[GATEWAYS_TOPIC.to_owned()])).await {
+                Err(error) if error.is_denied() || !error.is_temporary() => {
+                    bail!("{address} refuses this login, so it is not lost: {}", error.cause())
+                }
+                Err(_) => Ok(false),
+                Ok(found) => {
+                    Ok(found.is_empty() || lost.store.sync().await.is_ok() || lost.store.is_denied().await)
+                }
+            }
+        };
         ensure!(
-            !matches!(timeout(SILENCE, self.lost.store.sync()).await, Ok(Ok(()))),
-            "{} answers, so it is not lost; if gateways cannot reach it, restore their connection, or stop its brokers and repeat the command",
-            self.lost.address()
+            !timeout(SILENCE, answers).await.unwrap_or(Ok(false))?,
+            "{address} answers, so it is not lost; if gateways cannot use it, restore their access, or stop its brokers and repeat the command"
         );
         Ok(())
+    }
+
+    /// Writes changes, unless another command has completed the fail-over since they were computed.
+    async fn write(&self, route: &Route, changes: &[Entry]) -> anyhow::Result<()> {
+        ensure!(self.survivor.read_route().await? == *route, OVERTAKEN);
+        self.survivor.store.write(changes).await
+    }
+
+    /// Returns true once a gateway serves the survivor, and false if none does so within a few seconds.
+    pub async fn is_followed(&self) -> bool {
+        let followed = async {
+            loop {
+                let era = self.survivor.read_route().await?.era;
+                if self.survivor.reports()?.values().any(|report| report.era == era) {
+                    return anyhow::Ok(());
+                }
+                sleep(SILENCE / 40).await;
+            }
+        };
+        matches!(timeout(SILENCE, followed).await, Ok(Ok(())))
     }
 
     /// Ends the hold of an attempt whose promotion may have happened. The mark makes gateways ignore that, if its cluster returns.
@@ -103,7 +138,11 @@ impl FailOver<'_> {
     }
 
     async fn switch(&self, route: &Route, called: &RollCall) -> anyhow::Result<Losses> {
-        let eras = called.reports.iter().map(|report| report.era).chain([route.era, route.attempt.era]);
+        let eras = called.reports.iter().map(|report| report.era).chain([
+            route.era,
+            route.attempt.era,
+            self.survivor.era_of_other(),
+        ]);
         let (era, store) = (eras.max().unwrap_or(0).saturating_add(1), &self.survivor.store);
         ensure!(era <= ERA_MAX, "gateways can switch {ERA_MAX} times");
         let source = self.lost_id(route, called)?;
@@ -122,12 +161,12 @@ impl FailOver<'_> {
         let stored = store.under(&losses_prefix(era));
         let due =
             pieces(&losses_prefix(era), &losses)?.into_iter().filter_map(|(key, value)| Some((key, value?)));
-        store.write(&difference(stored, due.collect())).await?;
+        self.write(route, &difference(stored, due.collect())).await?;
         let skipped = self.survivor.copies.skip_to(&losses.ends()).await;
         skipped.map_err(anyhow::Error::msg).context("cannot use up the lost offsets")?;
         let rules = self.survivor.standby_of(&source);
         if !rules.is_empty() {
-            store.write(&with_origin(&source, difference(self.survivor.rules(), rules))).await?;
+            self.write(route, &with_origin(&source, difference(self.survivor.rules(), rules))).await?;
         }
         let handover = self.hand_over(era, topic_ids, &losses).await?;
         let addresses = called.reports.iter().flat_map(|report| &report.bootstrap);
@@ -180,10 +219,7 @@ impl FailOver<'_> {
             return Ok(());
         }
         self.ensure_lost().await?;
-        ensure!(
-            self.survivor.propose(next).await?,
-            "another process has changed the route; repeat the command"
-        );
+        ensure!(self.survivor.propose(next).await?, OVERTAKEN);
         Ok(())
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct LastReport {
     pub(crate) peers: BTreeMap<String, String>,
     /// With the ids that the clients know.
     pub(crate) topics: BTreeMap<String, TopicEnds>,
+    /// What the clients of any gateway have used within a week.
+    pub(crate) used_topics: BTreeSet<String>,
     pub(crate) groups: BTreeSet<String>,
 }
 

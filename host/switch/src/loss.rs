@@ -105,8 +105,10 @@ impl Site {
             route.attempt.address
         );
         let mut rules = match there {
-            Some(there) if there.route()?.stage == Stage::Left => there.rules(),
-            Some(there) => there.standby_of(here.id().await?),
+            Some(there) => match there.standby_of(here.id().await?) {
+                copy if copy.is_empty() && there.route()?.stage == Stage::Left => there.rules(),
+                copy => copy,
+            },
             None => Default::default(),
         };
         // Without a loss, a missing rule is one that was removed.

@@ -170,12 +170,13 @@ impl Participant {
         })
     }
 
-    /// Brings the copy of the rules at `--target` up to date, while the clients use the other cluster.
+    /// Brings the copy of the rules at the other cluster up to date. One that the clients have left may be gone for good.
     pub async fn copy_rules(&self) -> anyhow::Result<()> {
-        let is_due = self.gate.has_lease() && !self.is_second(&self.gate.era());
-        match self.second.as_ref().filter(|_| is_due) {
-            Some(there) => self.first.copy_rules_to(there).await,
-            None => Ok(()),
+        let Some(second) = self.second.as_ref().filter(|_| self.gate.has_lease()) else { return Ok(()) };
+        match self.is_second(&self.gate.era()) {
+            false => self.first.copy_rules_to(second).await,
+            true if self.first.answers() => second.copy_rules_to(&self.first).await,
+            true => Ok(()),
         }
     }
 

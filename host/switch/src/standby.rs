@@ -11,7 +11,7 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use crate::route::Stage;
 use crate::site::Site;
-use crate::store::{ACCEPTED, Entry, STANDBY, entry, is_rule};
+use crate::store::{ACCEPTED, Entry, OTHER_ERA, STANDBY, entry, is_rule};
 
 const ORIGIN: &str = "switch/origin";
 
@@ -25,13 +25,18 @@ struct Origin {
 type Records = BTreeMap<String, Bytes>;
 
 impl Site {
-    /// Makes the copy at the other cluster equal to the present rules, unless that cluster has a route of its own.
+    /// Makes the copy at the other cluster equal to the present rules, unless gateways may serve that cluster.
     pub(crate) async fn copy_rules_to(&self, there: &Self) -> anyhow::Result<()> {
         let theirs = there.read_route().await?;
-        if theirs.era > 0 || theirs.stage == Stage::Left {
-            return Ok(());
-        }
-        let (id, is_serving) = (self.id().await?, self.read_route().await?.stage < Stage::Holding);
+        let (id, ours) = (self.id().await?, self.read_route().await?);
+        let is_unused = match theirs.stage {
+            Stage::Left => theirs.attempt.target == *id,
+            _ => {
+                theirs.era == 0
+                    && ours.arrival.as_ref().is_none_or(|arrival| Some(&arrival.source) != there.id.get())
+            }
+        };
+        let is_serving = is_unused && ours.stage < Stage::Holding;
         let is_lagging = self.store.content().is_lagging;
         // Otherwise the copy may be the better one.
         if !is_serving || is_lagging || self.loss().is_some() || id == there.id().await? {
@@ -39,10 +44,17 @@ impl Site {
         }
         let (changes, prefix) =
             (difference(there.standby_of(id), self.rules()).into_iter(), format!("{STANDBY}{id}/"));
+        let changes = changes.map(|(key, value)| (format!("{prefix}{key}"), value));
+        let is_new = ours.era > there.era_of_other();
         there
             .store
-            .write(&Vec::from_iter(changes.map(|(key, value)| (format!("{prefix}{key}"), value))))
+            .write(&Vec::from_iter(changes.chain(is_new.then(|| entry(OTHER_ERA.to_owned(), &ours.era)))))
             .await
+    }
+
+    /// Returns the highest era that another cluster of its gateways is known to have had. A fail-over must begin a later one.
+    pub(crate) fn era_of_other(&self) -> u16 {
+        self.store.get(OTHER_ERA).unwrap_or(0)
     }
 
     /// Returns the copy of a cluster's rules, with the keys that they have there.

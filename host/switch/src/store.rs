@@ -6,6 +6,7 @@
 //! | `gateway/ID/STEP` | the report of a gateway that follows this step |
 //! | `standby/CLUSTER/KEY` | a record of another cluster's rules, as it is there |
 //! | `last/CLUSTER/ID/TRY/PIECE` | a piece of the last report of a gateway that has lost another cluster |
+//! | `other-era` | the era of the cluster whose rules it has, unless that is 0 |
 //! | `origin` | the cluster from which the rules in force were copied |
 //! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
@@ -38,7 +39,7 @@ use verbatim_client::table::{self, Position};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
-pub(crate) use self::content::{ACCEPTED, Content, LAST_REPORTS, REGISTRATIONS, STANDBY, is_rule};
+pub(crate) use self::content::{ACCEPTED, Content, LAST_REPORTS, OTHER_ERA, REGISTRATIONS, STANDBY, is_rule};
 use self::content::{Changes, Record};
 use crate::lock;
 

@@ -1,5 +1,10 @@
 {{/* What the pods of gateways and of a Job have in common. */}}
 
+{{/* Is not empty for a Job that copies topics, and so needs nothing of a gateway. */}}
+{{- define "verbatim.copies" -}}
+{{ if has .Values.job.command (list "mirror" "migrate") }}yes{{ end }}
+{{- end }}
+
 {{- define "verbatim.selector" -}}
 app.kubernetes.io/name: verbatim
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -17,10 +22,10 @@ labels:
   {{- include "verbatim.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* The name of the Secret for each folder in /etc/verbatim, as YAML. A Job gets no logins of clients. */}}
+{{/* The name of the Secret for each folder in /etc/verbatim, as YAML. */}}
 {{- define "verbatim.secrets" -}}
 {{- $all := dict "cluster" .Values.cluster.secret "target" .Values.target.secret "metrics" .Values.metrics.tlsSecret }}
-{{- if not .Values.job.command }}
+{{- if not (include "verbatim.copies" .) }}
 {{- $all = merge $all (dict "cluster-logins" .Values.cluster.loginsSecret "target-logins" .Values.target.loginsSecret "tls" .Values.listener.tlsSecret "listener" .Values.listener.secret) }}
 {{- end }}
 {{- range $folder, $secret := $all }}
@@ -98,7 +103,7 @@ volumeMounts:
 metrics.properties: |
   ssl.certificate.location=/etc/verbatim/metrics/tls.crt
   ssl.key.location=/etc/verbatim/metrics/tls.key
-{{- if not (or .Values.job.command .Values.listener.secret) }}
+{{- if not (or (include "verbatim.copies" .) .Values.listener.secret) }}
 listener.properties: |
   {{- if hasSuffix "SSL" .Values.listener.protocol }}
   ssl.certificate.location=/etc/verbatim/tls/tls.crt

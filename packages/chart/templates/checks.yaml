@@ -9,7 +9,7 @@
 {{- fail "set job.command to mirror or migrate, because there are job.args" }}
 {{- else if and .metrics.podMonitor (not (and .metrics.tlsSecret .metrics.serverName)) }}
 {{- fail "metrics.podMonitor needs metrics.tlsSecret and metrics.serverName, because metrics leave a pod only with TLS" }}
-{{- else if .job.command }}
+{{- else if include "verbatim.copies" $ }}
 {{- else if and $hasTls (not (or .listener.tlsSecret .listener.secret)) }}
 {{- fail "set listener.tlsSecret to a Secret with the certificate, or listener.protocol to PLAINTEXT in a trusted network" }}
 {{- else if and (not $hasTls) (or .listener.tlsSecret .listener.brokerNames) }}

@@ -11,6 +11,7 @@
 {{- if $values.metrics.tlsSecret }}
 {{- $args = concat $args (list "--metrics-config" "/etc/verbatim/files/metrics.properties") }}
 {{- end }}
+{{- $copies := include "verbatim.copies" $ }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -26,7 +27,7 @@ spec:
       restartPolicy: {{ $isMirror | ternary "OnFailure" "Never" }}
       containers:
         - {{- include "verbatim.container" $ | nindent 10 }}
-          args: {{ concat $args $values.job.args | toJson }}
+          args: {{ concat (empty $copies | ternary (list .) $args) $values.job.args | toJson }}
           {{- if $isMirror }}
           # A mirror exits with 0 when it is stopped. Its Job must see the eviction first, or it would count as complete.
           lifecycle:
@@ -36,10 +37,8 @@ spec:
           # Without --yes, a migration waits for `kubectl attach`.
           stdin: true
           {{- end }}
-          {{- with $values.env }}
           env:
-            {{- include "verbatim.env" . | trim | nindent 12 }}
-          {{- end }}
+            {{- empty $copies | ternary (include "verbatim.options" $) (include "verbatim.env" $values.env) | trim | nindent 12 }}
           ports:
             - { name: metrics, containerPort: 9644 }
 {{- end }}

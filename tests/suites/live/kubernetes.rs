@@ -183,6 +183,10 @@ impl Scene {
         let ends = [&self.clusters.old, &self.clusters.new]
             .map(|one| verbatim_tests::bench::client(&one.kafka)?.latest((TOPIC, 0)));
         ensure!(matches!(ends, [Ok((1, _)), Ok((2, _))]), "{ends:?}");
+        let [rescue] = self.page.section("Follow a runbook")?.blocks("sh")?;
+        self.api.run(&rescue)?.success()?;
+        let refused = run::run(&mut Pod::of(&self.api, image, "job/rescue", self.port)?.main()?, b"")?;
+        ensure!(refused.stderr.contains("nothing to fail over"), "{refused}");
         pod.probe("readiness")?.success().map(drop)
     }
 

@@ -1,5 +1,6 @@
 //! Follows `docs/runbooks/lost-cluster.md`. The copy lags, so the consumers' positions lie beyond its end.
 
+use super::faults::stopped_at;
 use super::ledger;
 use super::runbooks::{fail_over, replacements, wait_for_status};
 use crate::gateway_faults::rules::require_ids;
@@ -12,6 +13,7 @@ use std::fs::{self, File};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::Stdio;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
@@ -100,19 +102,52 @@ fn the_clients_return_if_the_new_cluster_is_lost_after_a_switch() -> anyhow::Res
         )?;
         let (_, reader) = (replacements(site)?, Reader::start(site)?);
         site.switch("")?;
+        require_ids(&site.gateways[0], &[INPUT])?;
         let reader = reader.pause_beyond(&mut fleet)?;
         fleet.errors = Some(Vec::new());
         site.clusters.new.kafka.freeze(1, true)?;
         // One gateway reports when it is stopped, and the other one when its lease ends.
         site.gateways[0].stop()?;
+        // This user may not write markers, so empty transactions use up the offsets.
+        site.clusters.old.run(&format!("acl ALLOW limited ALL TOPIC {GATEWAYS_TOPIC}"))?;
+        let login = site.clusters.old.properties(User::Limited);
+        let options = format!("--command-config {}", login.display());
+        fail_over(site, site.clusters.new.bootstrap(), &options)?.success()?;
         let lost = lost_offsets(site, site.clusters.new.bootstrap())?;
         site.gateways[0].start_again()?;
         site.switches = 2;
         wait_for_status(site, "switches", &json!(2))?;
         go_on(site, &mut fleet, &reader, &lost)?;
+        super::round_trips::rule_judges(site)?;
         site.clusters.new.kafka.freeze(1, false)?;
         fleet.wait_for_progress()?;
         check_records(site, &mut fleet, &reader).map(drop)
+    })
+}
+
+#[test]
+fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Result<()> {
+    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    site.run(|site| {
+        let (mut fleet, _) =
+            (Fleet::start(site, PACE, &[(Family::Java, "produce eager")])?, replacements(site)?);
+        let (reader, (command, _)) = (Reader::start(site)?, stopped_at(site, "copy-rest")?);
+        fleet.errors = Some(Vec::new());
+        site.gateways.iter().try_for_each(|gateway| gateway.signal(Signal::STOP))?;
+        command.signal(Signal::CONT)?;
+        wait_for("end of the switch", PATIENCE, || {
+            Ok(command.output().stderr.contains("\"finish\"").then_some(()))
+        })?;
+        drop(command);
+        site.clusters.new.kafka.kill(1)?;
+        site.gateways.iter().try_for_each(|gateway| gateway.signal(Signal::CONT))?;
+        wait_for_status(site, "stage", &json!("left"))?;
+        let printed = fail_over(site, site.clusters.new.bootstrap(), "")?.success()?;
+        ensure!(printed.contains("the records of 0 offsets that") && printed.contains("now serve"), printed);
+        site.switches = 2;
+        fleet.wait_for_progress()?;
+        ensure!(check_records(site, &mut fleet, &reader)?.is_empty());
+        Ok(())
     })
 }
 

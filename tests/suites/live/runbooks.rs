@@ -12,7 +12,7 @@ use verbatim_tests::browser::{Browser, Look};
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Pace, Site};
-use verbatim_tests::{tools, wait_for};
+use verbatim_tests::{run, tools, wait_for};
 
 const ROLES: [(Family, &str); 3] = [
     (Family::Java, "produce transact eager"),
@@ -44,11 +44,7 @@ pub(super) fn replacements(site: &Site) -> anyhow::Result<Vec<(&'static str, Str
 }
 
 /// Runs a fail-over with further options, and returns its output.
-pub(super) fn fail_over(
-    site: &Site,
-    from: &str,
-    options: &str,
-) -> anyhow::Result<verbatim_tests::run::Output> {
+pub(super) fn fail_over(site: &Site, from: &str, options: &str) -> anyhow::Result<run::Output> {
     let file = site.clusters.folder().join("gateway.toml");
     run_shell(&format!("verbatim gateway --config-file {} --fail-over-from {from} {options}", file.display()))
 }
@@ -89,6 +85,17 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
     ensure!(refused.status.code() == Some(1) && refused.stderr.contains("nothing to fail over"), "{refused}");
     let refused = fail_over(site, site.clusters.old.bootstrap(), "")?;
     ensure!(refused.status.code() == Some(1) && refused.stderr.contains("is not lost"), "{refused}");
+    let (file, wrong) = (
+        site.clusters.folder().join("wrong.properties"),
+        fs::read_to_string(site.clusters.old.properties(User::Admin))?,
+    );
+    fs::write(&file, wrong.replace("secret", "wrong"))?;
+    let refused = fail_over(
+        site,
+        site.clusters.old.bootstrap(),
+        &format!("--lost-records-max 1 --command-config {}", file.display()),
+    )?;
+    ensure!(refused.status.code() == Some(1) && refused.stderr.contains("refuses this login"), "{refused}");
     drop(stopped_at(site, "copy-rest")?);
     wait_for_status(site, "last_attempt/outcome", &json!("fell-back"))?;
     fleet.wait_for_progress()?;
@@ -123,7 +130,7 @@ fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::
     site.clusters.new.kafka.freeze(1, false)?;
     command.signal(Signal::CONT)?;
     command.end(1)?;
-    begin_era_at_target(site)?;
+    promote_at_target(site)?;
     fleet.wait_for_progress().context("after the return of the target")?;
     let [first, _] = &mut site.gateways;
     first.stop().and_then(|()| first.start_again())?;
@@ -133,8 +140,10 @@ fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::
     Ok(())
 }
 
-/// Gives the target the route that it has if it was lost just after its promotion, and before any gateway saw that.
-fn begin_era_at_target(site: &Site) -> anyhow::Result<()> {
+/// Gives the target the state that it has if it was lost just after its promotion, and waits until the gateways have voided that.
+fn promote_at_target(site: &Site) -> anyhow::Result<()> {
+    let promote = format!("promote {INPUT} --allow-missing-records");
+    run::run(&mut site.clusters.new.verbatim(User::Admin, &promote)?, b"")?.success()?;
     let kcat = tools::find("kcat")?.context("no kcat")?;
     let [old, new] = [&site.clusters.old, &site.clusters.new].map(|one| one.kafka.bootstrap());
     let records = kcat.succeed(&["-C", "-e", "-q", "-b", &old, "-t", GATEWAYS_TOPIC, "-f", "%s\\n"])?;
@@ -149,7 +158,13 @@ fn begin_era_at_target(site: &Site) -> anyhow::Result<()> {
             .map(|(name, value)| (name.to_owned(), value)),
     );
     let record = format!("switch/route/1/late {route}\n");
-    kcat.succeed_with(&["-P", "-b", &new, "-t", GATEWAYS_TOPIC, "-K", " "], record.as_bytes()).map(drop)
+    kcat.succeed_with(&["-P", "-b", &new, "-t", GATEWAYS_TOPIC, "-K", " "], record.as_bytes())?;
+    wait_for("mark at the target", PATIENCE, || {
+        Ok(kcat
+            .succeed(&["-C", "-e", "-q", "-b", &new, "-t", GATEWAYS_TOPIC])?
+            .contains(r#""stage":"left""#)
+            .then_some(()))
+    })
 }
 
 fn shows_the_switch(site: &mut Site) -> anyhow::Result<()> {

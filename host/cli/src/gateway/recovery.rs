@@ -45,7 +45,7 @@ pub(super) async fn fail_over(
     };
     reach(&clusters[1].own, side).await?;
     tracing::info!("checking that {lost} is lost, and waiting up to 40 seconds for the gateways' reports");
-    let (Recovered { cluster, topics }, result) =
+    let (Recovered { cluster, topics }, result, is_followed) =
         verbatim_gateway::fail_over(clusters, is_to_target, lost_records_max, is_dry_run)
             .await
             .context("cannot fail over")?;
@@ -55,11 +55,14 @@ pub(super) async fn fail_over(
     };
     lines.push(match is_dry_run {
         true => format!("Nothing was changed. Without --dry-run, the gateways will serve {cluster}."),
-        false => format!("The gateways now serve {cluster}, where {}.", rules(&topics)),
+        false if is_followed => format!("The gateways now serve {cluster}, where {}.", rules(&topics)),
+        false => format!(
+            "No gateway has followed yet: start the gateways, and upgrade any of an earlier release. They will serve {cluster}, where {}.",
+            rules(&topics)
+        ),
     });
     let topics = (!is_dry_run).then_some(topics);
-    let fields =
-        json!({ "cluster": cluster, "dry_run": is_dry_run, "topics_with_rules": topics, "result": result });
+    let fields = json!({ "cluster": cluster, "dry_run": is_dry_run, "is_followed": is_followed, "topics_with_rules": topics, "result": result });
     output.write("failed-over", &fields, || lines)
 }
 
@@ -94,7 +97,7 @@ fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
         ),
         (
             &losses.groups_without_commits,
-            "These groups have no commits there, so their consumers continue at auto.offset.reset",
+            "These groups lack commits there, so their consumers continue at auto.offset.reset in these partitions",
         ),
         (
             &losses.unpromoted,

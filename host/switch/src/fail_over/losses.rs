@@ -22,6 +22,8 @@ const CONCURRENT_MAX: usize = 64;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Losses {
     pub offsets: Vec<LostOffsets>,
+    /// The ids of their topics at the survivor. The offsets of a run that has failed say nothing about a later copy.
+    topic_ids: BTreeMap<String, String>,
     /// False if a gateway has not reported, so that more may be lost than is known.
     pub is_exact: bool,
     /// What the clients have used, and the survivor lacks.
@@ -58,32 +60,35 @@ impl Losses {
         let topics = site.with_address(site.cluster.topics(Topics::All).await)?;
         let present = of_applications(&topics);
         let names = Vec::from_iter(present.iter().map(String::as_str));
-        let mut copies = site.with_address(site.copies.describe(&names).await)?;
-        // Those of an earlier era say nothing about the lost cluster.
-        copies.retain(|_, copy| !has_served || !copy.is_promoted);
+        let copies = site.with_address(site.copies.describe(&names).await)?;
         let mut known = reported_ends(called);
         let mut used = BTreeSet::from_iter(known.keys().map(|partition| partition.topic.clone()));
+        used.extend(called.reports.iter().flat_map(|report| report.used_topics.clone()));
         if !called.is_complete() {
             used.extend(copies.keys().cloned().chain(site.used_since(Resource::Topic, 0)));
         }
+        used.retain(|name| !is_internal(name));
         let copied = Vec::from_iter(copies.keys().filter(|name| used.contains(*name)).map(String::as_str));
         for (partition, end) in site.with_address(site.copies.source_ends(&copied).await)? {
             raise(&mut known, partition, end);
         }
-        let mut ends = log_ends(site, topics.iter().filter(|topic| used.contains(&topic.name))).await?;
-        ends.extend(earlier.offsets.iter().map(|lost| (lost.partition(), lost.from)));
+        let ends = log_ends(site, topics.iter().filter(|topic| used.contains(&topic.name))).await?;
         let unknown = if called.is_complete() { 0 } else { command.lost_records_max.unwrap_or(0) };
+        let ids = BTreeMap::from_iter(topics.iter().map(|topic| (&topic.name, topic.id.to_string())));
+        let is_same = |lost: &&LostOffsets| ids.get(&lost.topic) == earlier.topic_ids.get(&lost.topic);
+        let begun = earlier.offsets.iter().filter(is_same).map(|lost| (lost.partition(), lost.from));
+        let offsets = lost_offsets(&ends, &begun.collect(), &known, unknown.into())?;
         let is_missing = |one: &&Partition| present.contains(&one.topic) && !ends.contains_key(one);
         let losses = Self {
-            offsets: lost_offsets(&ends, &known, unknown.into())?,
-            is_exact: called.is_complete(),
-            missing_topics: used
+            topic_ids: offsets
                 .iter()
-                .filter(|name| !name.starts_with("__") && !present.contains(*name))
-                .cloned()
+                .filter_map(|lost| Some((lost.topic.clone(), ids.get(&lost.topic)?.clone())))
                 .collect(),
+            offsets,
+            is_exact: called.is_complete(),
+            missing_topics: &used - &present,
             missing_partitions: known.keys().filter(is_missing).map(ToString::to_string).collect(),
-            groups_without_commits: unlisted_groups(site, called).await?,
+            groups_without_commits: groups_without_commits(site, called, &known).await?,
             unpromoted: copied
                 .iter()
                 .filter(|name| copies.get(**name).is_some_and(|copy| !copy.is_promoted))
@@ -91,6 +96,9 @@ impl Losses {
                 .collect(),
         };
         let last = Era::handover_of(site, route)?.topic_ids;
+        // A topic that has been served before keeps its own id, also if it has since been continued as a copy.
+        let copies =
+            copies.into_iter().filter(|(_, copy)| !has_served || copy.continued_at.is_none()).collect();
         Ok((losses, topics.iter().filter_map(|topic| known_id(topic, called, &copies, &last)).collect()))
     }
 
@@ -114,27 +122,35 @@ fn raise(ends: &mut Offsets, partition: Partition, end: i64) {
 fn reported_ends(called: &RollCall) -> Offsets {
     let mut all = Offsets::new();
     for (topic, found) in called.reports.iter().flat_map(|report| &report.topics) {
-        for (index, end) in found.ends.iter().filter(|_| !topic.starts_with("__verbatim")) {
+        for (index, end) in &found.ends {
             raise(&mut all, Partition { topic: topic.clone(), index: *index }, *end);
         }
     }
-    // Kafka's own topics have other records in each cluster.
-    all.retain(|partition, _| {
-        !["__consumer_offsets", "__transaction_state"].contains(&partition.topic.as_str())
-    });
     all
 }
 
-/// Returns the partitions that have lost records, or may have lost `unknown` ones.
-fn lost_offsets(ends: &Offsets, known: &Offsets, unknown: i64) -> anyhow::Result<Vec<LostOffsets>> {
+/// Returns true for the topics that have other records in each cluster.
+fn is_internal(topic: &str) -> bool {
+    topic.starts_with("__verbatim")
+        || ["__consumer_offsets", "__transaction_state", "__share_group_state"].contains(&topic)
+}
+
+/// Returns the partitions that have lost records, or may have lost `unknown` ones. `begun` has the ends before an interrupted run.
+fn lost_offsets(
+    ends: &Offsets,
+    begun: &Offsets,
+    known: &Offsets,
+    unknown: i64,
+) -> anyhow::Result<Vec<LostOffsets>> {
     let (mut all, limit) = (Vec::new(), DirectConfig::default().markers_max);
-    for (partition, &from) in ends {
+    for (partition, &end) in ends {
+        let from = begun.get(partition).map_or(end, |begun| end.min(*begun));
         let to = known.get(partition).map_or(from, |known| from.max(*known));
-        let next = to.max(from.saturating_add(unknown));
+        let next = to.max(end.saturating_add(unknown));
         ensure!(
-            next.abs_diff(from) <= limit,
+            next.abs_diff(end) <= limit,
             "{partition} would have to skip {} offsets, and the limit is {limit}; lower --lost-records-max, or restart the gateways with the remaining cluster as --bootstrap-server, and then all applications",
-            next.abs_diff(from)
+            next.abs_diff(end)
         );
         let (topic, index) = (partition.topic.clone(), partition.index);
         all.extend((next > from).then_some(LostOffsets { topic, partition: index, from, to, next }));
@@ -152,10 +168,25 @@ async fn log_ends(site: &Site, topics: impl Iterator<Item = &TopicInfo>) -> anyh
     site.with_address(stream::iter(each).buffer_unordered(CONCURRENT_MAX).try_collect().await)
 }
 
-async fn unlisted_groups(site: &Site, called: &RollCall) -> anyhow::Result<BTreeSet<String>> {
-    let listed = site.with_address(site.cluster.list_groups().await)?.groups;
-    let used = called.reports.iter().flat_map(|report| &report.groups);
-    Ok(used.filter(|group| !listed.contains_key(*group)).cloned().collect())
+/// Returns the groups that have no commits, or lack one for a partition with records of a topic that they read.
+async fn groups_without_commits(
+    site: &Site,
+    called: &RollCall,
+    known: &Offsets,
+) -> anyhow::Result<BTreeSet<String>> {
+    let used = BTreeSet::from_iter(called.reports.iter().flat_map(|report| &report.groups));
+    let each = Vec::from_iter(used.into_iter().map(|group| async move {
+        let commits = site.cluster.group_offsets(site.cluster.coordinator(group).await?, group).await?;
+        let committed = BTreeSet::from_iter(commits.iter().map(|commit| &commit.partition));
+        let topics = BTreeSet::from_iter(committed.iter().map(|partition| &partition.topic));
+        let mut needed =
+            known.iter().filter(|(partition, end)| **end > 0 && topics.contains(&partition.topic));
+        let lacks = committed.is_empty() || needed.any(|(partition, _)| !committed.contains(partition));
+        Ok(lacks.then(|| group.clone()))
+    }));
+    let found: Vec<_> =
+        site.with_address(stream::iter(each).buffer_unordered(CONCURRENT_MAX).try_collect().await)?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 /// Returns the id of a topic, and the one that clients know.
@@ -183,11 +214,24 @@ mod tests {
     #[test]
     fn new_records_begin_after_all_offsets_that_a_client_may_know() {
         let found = |unknown| {
-            let lost = lost_offsets(&offsets(&[10, 10, 10, 10]), &offsets(&[4, 10, 25]), unknown).ok()?;
+            let lost =
+                lost_offsets(&offsets(&[10, 10, 10, 10]), &Offsets::new(), &offsets(&[4, 10, 25]), unknown)
+                    .ok()?;
             Some(Vec::from_iter(lost.iter().map(|one| (one.partition, one.to, one.next))))
         };
         assert_eq!(found(0), Some(vec![(2, 25, 25)]));
         assert_eq!(found(5), Some(vec![(0, 10, 15), (1, 10, 15), (2, 25, 25), (3, 10, 15)]));
         assert_eq!(found(10_000_001), None);
+    }
+
+    #[test]
+    fn an_interrupted_run_has_the_beginning_of_the_loss_and_never_lowers_the_next_offset() {
+        let found = |unknown| {
+            let lost =
+                lost_offsets(&offsets(&[25, 40]), &offsets(&[10, 10]), &offsets(&[25, 50]), unknown).ok()?;
+            Some(Vec::from_iter(lost.iter().map(|one| (one.from, one.to, one.next))))
+        };
+        assert_eq!(found(0), Some(vec![(10, 25, 25), (10, 50, 50)]));
+        assert_eq!(found(20), Some(vec![(10, 25, 45), (10, 50, 60)]));
     }
 }

@@ -32,21 +32,37 @@ impl Participant {
                 stored = None;
                 _ = remove_outdated(here, there, read_ago).await;
                 _ = close_former(here, there).await;
-            } else if read_ago > PROVISIONAL
-                && let Ok(report) = self.last_report()
-                && stored.as_ref() != Some(&report)
-                && store(there, &report).await.is_ok()
-            {
-                stored = Some(report);
+            } else if let Some((site, report)) = self.due_report(here, there, read_ago) {
+                // A gateway that reached the cluster for longer may have deleted it.
+                let is_stored =
+                    stored.as_ref() == Some(&report) && !site.store.removal(&own_prefix(&report)).is_empty();
+                if !is_stored && store(site, &report, stored.is_none()).await.is_ok() {
+                    stored = Some(report);
+                }
             }
         }
+    }
+
+    /// Returns the report of a gateway without a lease, and the cluster that is to get it.
+    fn due_report<'a>(
+        &self,
+        here: &'a Site,
+        there: &'a Site,
+        read_ago: Duration,
+    ) -> Option<(&'a Site, LastReport)> {
+        if read_ago > PROVISIONAL {
+            return Some((there, self.last_report().ok()?));
+        }
+        // The gateway has never arrived at the cluster that is in use now.
+        let left = here.route().ok().filter(|route| route.stage == Stage::Left && !there.answers())?.attempt;
+        Some((here, LastReport { cluster: left.target, era: left.era, ..self.last_report().ok()? }))
     }
 
     /// Stores what the clients know at the other cluster, because the gateway ends without a response from the one in use.
     pub async fn leave_last_report(&self) -> anyhow::Result<()> {
         let other = if self.is_second(&self.gate.era()) { Some(&self.first) } else { self.second.as_ref() };
         match other {
-            Some(there) => store(there, &self.last_report()?).await,
+            Some(there) => store(there, &self.last_report()?, true).await,
             None => Ok(()),
         }
     }
@@ -67,19 +83,33 @@ impl Participant {
             era: era.number,
             peers: era.site.latest_gateways(era.number)?,
             topics: topics.collect(),
+            used_topics: era.site.used_since(Resource::Topic, 0),
             groups: era.site.used_since(Resource::Group, 0),
         })
     }
 }
 
-async fn store(there: &Site, report: &LastReport) -> anyhow::Result<()> {
-    let own = format!("{}{}/", last_report::prefix(&report.cluster), report.gateway);
+impl Site {
+    /// Returns true if it was read within the last seconds.
+    pub(super) fn answers(&self) -> bool {
+        self.store.content().read_at.is_some_and(|at| at.elapsed() < READ_MAX)
+    }
+}
+
+fn own_prefix(report: &LastReport) -> String {
+    format!("{}{}/", last_report::prefix(&report.cluster), report.gateway)
+}
+
+async fn store(site: &Site, report: &LastReport, is_first: bool) -> anyhow::Result<()> {
+    let own = own_prefix(report);
     let new = pieces(&format!("{own}{}/", Uuid::new_v4().simple()), report)?;
-    there.store.write(&[new, there.store.removal(&own)].concat()).await?;
-    tracing::warn!(
-        other_cluster = there.address(),
-        "the cluster in use does not answer, so the gateway has stored the offsets that its clients know at the other one; if it is lost, fail over with `verbatim gateway --fail-over-from`"
-    );
+    site.store.write(&[new, site.store.removal(&own)].concat()).await?;
+    if is_first {
+        tracing::warn!(
+            other_cluster = site.address(),
+            "the cluster in use does not answer, so the gateway has stored the offsets that its clients know at the other one; if it is lost, fail over with `verbatim gateway --fail-over-from`"
+        );
+    }
     Ok(())
 }
 
@@ -93,8 +123,9 @@ async fn remove_outdated(here: &Site, there: &Site, read_ago: Duration) -> anyho
 /// Tells a cluster that returns after a fail-over that its clients have left. Otherwise a gateway that reaches only that one would serve it.
 async fn close_former(here: &Site, former: &Site) -> anyhow::Result<()> {
     let (ours, theirs) = (here.route()?, former.route()?);
-    let is_due = ours.arrival.as_ref().is_some_and(|arrival| arrival.is_forced)
-        && former.store.content().read_at.is_some_and(|at| at.elapsed() < READ_MAX)
+    let is_forced = ours.arrival.as_ref().is_some_and(|arrival| arrival.is_forced);
+    let is_due = (is_forced || ours.has_abandoned(theirs.arrival.as_ref()))
+        && former.answers()
         && theirs.stage != Stage::Left
         && have_arrived(former, here);
     if is_due {

@@ -12,6 +12,7 @@ pub(crate) const STANDBY: &str = "switch/standby/";
 pub(crate) const REGISTRATIONS: &str = "gateway/";
 /// The beginning of the keys from gateways that have lost another cluster.
 pub(crate) const LAST_REPORTS: &str = "switch/last/";
+pub(crate) const OTHER_ERA: &str = "switch/other-era";
 /// The key with which the operator has accepted a loss.
 pub(crate) const ACCEPTED: &str = "switch/accepted";
 /// The first key after all that begin with [`PREFIX`].
@@ -90,7 +91,10 @@ impl Content {
     /// Returns true if nothing shows that a gateway has served this cluster.
     pub(crate) fn is_blank(&self) -> bool {
         self.position.is_some()
-            && self.records.keys().all(|key| key.starts_with(STANDBY) || key.starts_with(LAST_REPORTS))
+            && self
+                .records
+                .keys()
+                .all(|key| [STANDBY, LAST_REPORTS, OTHER_ERA].iter().any(|own| key.starts_with(own)))
     }
 }
 
