@@ -4,6 +4,8 @@ image:
   repository: verbatim
   # The default is the chart's appVersion.
   tag: ""
+  # Such as sha256:..., instead of the tag.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -22,7 +24,7 @@ target:
   loginsSecret: ""
 
 listener:
-  # SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT.
+  # SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT. SSL alone admits every client, unless `secret` requires certificates.
   protocol: SASL_SSL
   # The host and port in the clients' bootstrap.servers. The default host is that of the Service.
   host: ""
@@ -48,6 +50,7 @@ service:
   annotations: {}
   # Local keeps the addresses of clients at a Service of the type LoadBalancer.
   externalTrafficPolicy: ""
+  loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
 tlsRoute:
@@ -74,8 +77,9 @@ env: {}
 
 # docs/operate/sizing.md explains them.
 resources:
-  requests: { cpu: "1", memory: 1Gi }
-  limits: { memory: 2Gi }
+  requests: { cpu: "1", memory: 1536Mi }
+  # Leaves room for the compilation of a rule.
+  limits: { memory: 4Gi }
 
 # OpenShift assigns the user and the groups itself: set these three to null there.
 podSecurityContext:
@@ -86,6 +90,7 @@ podSecurityContext:
   seccompProfile: { type: RuntimeDefault }
 # A service account, for example for a login by AWS IAM.
 serviceAccountName: ""
+priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

@@ -111,7 +111,7 @@ fn read(file: &Path) -> Result<Cow<'static, [u8]>, Usage> {
 }
 
 fn is_stdin(file: &Path) -> bool {
-    file == Path::new("-")
+    file == Path::new("-") && !file.exists()
 }
 
 /// Reads stdin, which is the only way into a container without a shell.

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use crate::lock;
 
-/// The time after which a topic that no response has named is forgotten. It may have been deleted, and a mirror knows its ends.
-const KEPT: Duration = Duration::from_secs(24 * 3_600);
+/// The time after which a topic that no response has named is forgotten, as its use is.
+const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[derive(Debug, Default)]
 pub struct Ends(Mutex<BTreeMap<String, (TopicEnds, Instant)>>);

@@ -164,8 +164,8 @@ impl FailOver<'_> {
         self.write(route, &difference(stored, due.collect())).await?;
         let skipped = self.survivor.copies.skip_to(&losses.ends()).await;
         skipped.map_err(anyhow::Error::msg).context("cannot use up the lost offsets")?;
-        let rules = self.survivor.standby_of(&source);
-        if !rules.is_empty() {
+        let copy = Some(self.survivor.standby_of(&source)).filter(|rules| !rules.is_empty());
+        if let Some(rules) = called.newer_rules().or(copy) {
             self.write(route, &with_origin(&source, difference(self.survivor.rules(), rules))).await?;
         }
         let handover = self.hand_over(era, topic_ids, &losses).await?;

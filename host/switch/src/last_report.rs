@@ -23,6 +23,9 @@ pub(crate) struct LastReport {
     /// What the clients of any gateway have used within a week.
     pub(crate) used_topics: BTreeSet<String>,
     pub(crate) groups: BTreeSet<String>,
+    /// The revision of its rules, and their records unless the other cluster has a current copy.
+    pub(crate) revision: i64,
+    pub(crate) rules: Option<BTreeMap<String, Vec<u8>>>,
 }
 
 /// Returns the beginning of the keys with the reports about a cluster.

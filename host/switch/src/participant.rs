@@ -4,6 +4,7 @@ mod arrival;
 mod checks;
 mod following;
 mod holds;
+mod learning;
 mod outage;
 mod registration;
 
@@ -210,6 +211,7 @@ impl Participant {
             never = self.keep_checking(here, there) => never,
             never = self.keep_watching(here) => never,
             never = self.keep_guarding(here, there) => never,
+            never = self.keep_learning_ends() => never,
             never = self.tend_eras() => never,
         }
     }

@@ -3,12 +3,14 @@
 use super::producers::{Producers, TRANSACTIONAL_ID};
 use super::raw::{self, INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, Producer};
 use crate::gateway::wire::Wire;
+use crate::runbooks::page::run_shell;
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::PathBuf;
 use verbatim_protocol::messages::{GroupId, LeaveGroupRequest, MetadataRequest};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
+use verbatim_tests::host::free_address;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::migration::live::{Family, Fleet, Pace, Site};
 use verbatim_tests::{bench, tools, workspace};
@@ -64,6 +66,23 @@ fn understand(format: u8, copy_id: &str) -> anyhow::Result<()> {
     let refusal =
         gateway.start_again().err().context("a gateway serves a cluster that its clients have left")?;
     ensure!(format!("{refusal:#}").contains("have moved to"), "{refusal:#}");
+    Ok(())
+}
+
+#[test]
+fn the_records_of_an_earlier_fail_over_are_understood() -> anyhow::Result<()> {
+    let (Some(kcat), Some(kafka)) = (tools::find("kcat")?, Kafka::start()?) else { return Ok(()) };
+    let (bootstrap, records) = (kafka.bootstrap(), fs::read(workspace().join("tests/kept/fail-over-1.txt"))?);
+    Gateway::start(&bootstrap, &[])?.stop()?;
+    kcat.succeed_with(&["-P", "-b", &bootstrap, "-t", GATEWAYS_TOPIC, "-K", " "], &records)?;
+    // Nothing listens at the address of the lost cluster.
+    let lost = free_address()?;
+    let repeated = run_shell(&format!(
+        "verbatim gateway --bootstrap-server {lost} --target {bootstrap} --fail-over-from {lost}"
+    ))?;
+    ensure!(repeated.clone().success()?.contains("orders-0   3 to 4"), "{repeated}");
+    let (_, status) = Gateway::start(&bootstrap, &[])?.get("/status.json")?;
+    ensure!(status.contains(r#""outcome":"failed-over""#) && status.contains(r#""switches":1"#), status);
     Ok(())
 }
 

@@ -100,6 +100,8 @@ impl Scene {
             ("replicas=3", "set cluster.bootstrapServer"),
             ("cluster.bootstrapServer=a:1", "set listener.tlsSecret"),
             ("cluster.bootstrapServers=a:1", "bootstrapServers"),
+            ("cluster.bootstrapServer=a:1,listener.tlsSecret=a", "set cluster.loginsSecret"),
+            ("cluster.bootstrapServer=a:1,listener.tlsSecret=a,listener.host=a:1", "into listener.port"),
             ("cluster.bootstrapServer=a:1,job.command=mirror", "set target.bootstrapServer"),
             ("cluster.bootstrapServer=a:1,listener.tlsSecret=a,listener.brokerNames=b.example", "with {id}"),
             (
@@ -141,6 +143,9 @@ impl Scene {
             ["port", "targetPort"].map(|kind| ports.pointer(&format!("/spec/ports/16/{kind}")))
                 == [Some(&json!(9_108)), Some(&json!(9_208))]
         );
+        let replaced =
+            self.api.run(&install.replace("install", "upgrade").replace('\n', " --values job.yaml"))?;
+        ensure!(replaced.stderr.contains("under another name"), "{replaced}");
         self.api.run("helm uninstall other")?.success().map(drop)
     }
 

@@ -151,6 +151,33 @@ fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Res
     })
 }
 
+#[test]
+fn neither_a_restart_nor_an_outdated_copy_of_the_rules_hides_anything() -> anyhow::Result<()> {
+    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    site.run(|site| {
+        let (mut fleet, page) = (Fleet::start(site, PACE, &[(Family::FranzGo, "produce")])?, page(site)?);
+        drop(mirror(site, &fleet)?);
+        fleet.wait_for_progress()?;
+        fleet.stop(&fleet.instances(|_| true))?;
+        let client = bench::client(&site.clusters.old.kafka)?;
+        let ends = [0, 1]
+            .map(|index| client.latest((INPUT, index)).ok().and_then(|(end, _)| u64::try_from(end).ok()));
+        for gateway in &mut site.gateways {
+            gateway.stop().and_then(|()| gateway.start_again())?;
+        }
+        // This also takes longer than the gateways need to learn the ends.
+        site.clusters.new.kafka.freeze(1, true)?;
+        require_ids(&site.gateways[0], &[INPUT])?;
+        site.clusters.old.kafka.kill(1)?;
+        site.clusters.new.kafka.freeze(1, false)?;
+        page.section("2. Promote the copies")?.follow()?;
+        let lost = lost_offsets(site, site.clusters.old.bootstrap())?;
+        ensure!(lost.iter().map(|lost| Some(lost.end)).eq(ends), "{lost:?} instead of {ends:?}");
+        wait_for_status(site, "switches", &json!(1))?;
+        super::round_trips::rule_judges(site)
+    })
+}
+
 fn page(site: &Site) -> anyhow::Result<Page> {
     Page::read("runbooks/lost-cluster", &replacements(site)?)
 }
@@ -203,21 +230,32 @@ impl Reader {
     }
 }
 
-/// Stops a mirror that has copied records and commits, lets the clients go on for a while, and kills their cluster.
+/// Starts a mirror, and waits until it has copied records, and commits of each group.
+fn mirror(site: &Site, fleet: &Fleet) -> anyhow::Result<Killed> {
+    let (clusters, log) = (&site.clusters, site.clusters.folder().join("mirror.log"));
+    let groups = Vec::from_iter(fleet.applications.iter().filter(|(_, one)| !one.is_producer()));
+    let selection = if groups.is_empty() { "--topics limited.*" } else { EVERYTHING };
+    let mut mirror = clusters.new.mirror(User::Admin, clusters.old.bootstrap(), selection)?;
+    mirror.arg("--source-command-config").arg(clusters.old.properties(User::Admin));
+    let mirror = Killed(mirror.stdout(Stdio::null()).stderr(File::create(log)?).spawn()?);
+    let client = bench::client(&clusters.new.kafka)?;
+    for index in 0..2 {
+        wait_for("copied records", PATIENCE, || {
+            Ok(client.latest((INPUT, index)).ok().filter(|(end, _)| *end > 0))
+        })?;
+        for (group, _) in &groups {
+            let commit = || clusters.new.run(&format!("offset {group} {INPUT} {index}"));
+            wait_for("copied commits", PATIENCE, || Ok((commit()?.trim() != "-1").then_some(())))?;
+        }
+    }
+    Ok(mirror)
+}
+
+/// Stops the mirror, lets the clients go on for a while, and kills their cluster.
 fn lose_old_cluster(site: &mut Site, fleet: &mut Fleet) -> anyhow::Result<Reader> {
     require_ids(&site.gateways[0], &[INPUT])?;
-    let (reader, clusters) = (Reader::start(site)?, &site.clusters);
-    let mut mirror = clusters.new.mirror(User::Admin, clusters.old.bootstrap(), EVERYTHING)?;
-    mirror.arg("--source-command-config").arg(clusters.old.properties(User::Admin));
-    let mirror = Killed(
-        mirror.stdout(Stdio::null()).stderr(File::create(clusters.folder().join("mirror.log"))?).spawn()?,
-    );
-    for (group, _) in fleet.applications.iter().filter(|(_, one)| !one.is_producer()) {
-        let has_commit =
-            |index| anyhow::Ok(clusters.new.run(&format!("offset {group} {INPUT} {index}"))?.trim() != "-1");
-        wait_for("copied commits", PATIENCE, || Ok((has_commit(0)? && has_commit(1)?).then_some(())))?;
-    }
-    drop(mirror);
+    let reader = Reader::start(site)?;
+    drop(mirror(site, fleet)?);
     let reader = reader.pause_beyond(fleet)?;
     fleet.errors = Some(Vec::new());
     site.clusters.old.kafka.kill(1).map(|()| reader)

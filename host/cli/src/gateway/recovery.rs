@@ -84,16 +84,16 @@ fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
     let lost = counted(losses.offsets.iter().map(|one| one.to.abs_diff(one.from)).sum(), "offset");
     lines.push(match losses.is_exact {
         true => format!("{cluster} lacks the records of {lost} that clients or the mirror have seen."),
-        false => format!("{cluster} lacks the records of at least {lost}. Not all gateways have reported, so more may be lost."),
+        false => format!("{cluster} lacks the records of at least {lost}. Not all gateways have reported, so more may be lost, also the last change of a rule."),
     });
     let lists = [
         (
             &losses.missing_topics,
-            "These topics have no copy, and are lost entirely; create them, and then restart their applications",
+            "These topics have no copy, and are lost entirely; create them before the fail-over, or else restart their applications after you have",
         ),
         (
             &losses.missing_partitions,
-            "These partitions have no copy; add them, and then restart their consumers",
+            "These partitions have no copy; add them before the fail-over, or else restart their consumers after you have",
         ),
         (
             &losses.groups_without_commits,
@@ -102,6 +102,10 @@ fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
         (
             &losses.unpromoted,
             "These copies must first be promoted, with `verbatim promote --allow-missing-records`",
+        ),
+        (
+            &losses.unused_copies,
+            "No client has used these copies; promote those of the lost cluster before anyone writes to them",
         ),
     ];
     for (names, text) in lists.into_iter().filter(|(names, _)| !names.is_empty()) {

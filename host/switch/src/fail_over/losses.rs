@@ -32,6 +32,8 @@ pub struct Losses {
     pub groups_without_commits: BTreeSet<String>,
     /// The copies that must be promoted first.
     pub unpromoted: BTreeSet<String>,
+    /// The further ones, which no client has used. They may be of another cluster.
+    pub unused_copies: BTreeSet<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +81,8 @@ impl Losses {
         let begun = earlier.offsets.iter().filter(is_same).map(|lost| (lost.partition(), lost.from));
         let offsets = lost_offsets(&ends, &begun.collect(), &known, unknown.into())?;
         let is_missing = |one: &&Partition| present.contains(&one.topic) && !ends.contains_key(one);
+        let open = copies.iter().filter(|(_, copy)| !copy.is_promoted).map(|(name, _)| name.clone());
+        let (unpromoted, unused_copies) = open.partition(|name| used.contains(name));
         let losses = Self {
             topic_ids: offsets
                 .iter()
@@ -89,11 +93,8 @@ impl Losses {
             missing_topics: &used - &present,
             missing_partitions: known.keys().filter(is_missing).map(ToString::to_string).collect(),
             groups_without_commits: groups_without_commits(site, called, &known).await?,
-            unpromoted: copied
-                .iter()
-                .filter(|name| copies.get(**name).is_some_and(|copy| !copy.is_promoted))
-                .map(ToString::to_string)
-                .collect(),
+            unpromoted,
+            unused_copies,
         };
         let last = Era::handover_of(site, route)?.topic_ids;
         // A topic that has been served before keeps its own id, also if it has since been continued as a copy.

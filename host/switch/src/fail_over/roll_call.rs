@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::FailOver;
@@ -51,6 +52,12 @@ impl RollCall {
 
     pub(super) fn is_complete(&self) -> bool {
         self.silent.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// Returns the rules that were in force last, if their copy is outdated. A silent gateway may have had and copied later ones.
+    pub(super) fn newer_rules(&self) -> Option<BTreeMap<String, Bytes>> {
+        let last = self.reports.iter().max_by_key(|report| report.revision).filter(|_| self.is_complete())?;
+        Some(last.rules.clone()?.into_iter().map(|(key, value)| (key, value.into())).collect())
     }
 
     pub(super) fn refusal(&self) -> String {

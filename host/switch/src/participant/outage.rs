@@ -51,25 +51,38 @@ impl Participant {
         read_ago: Duration,
     ) -> Option<(&'a Site, LastReport)> {
         if read_ago > PROVISIONAL {
-            return Some((there, self.last_report().ok()?));
+            return Some((there, self.last_report(there).ok()?));
         }
         // The gateway has never arrived at the cluster that is in use now.
         let left = here.route().ok().filter(|route| route.stage == Stage::Left && !there.answers())?.attempt;
-        Some((here, LastReport { cluster: left.target, era: left.era, ..self.last_report().ok()? }))
+        Some((
+            here,
+            LastReport {
+                cluster: left.target,
+                era: left.era,
+                revision: 0,
+                rules: None,
+                ..self.last_report(here).ok()?
+            },
+        ))
     }
 
     /// Stores what the clients know at the other cluster, because the gateway ends without a response from the one in use.
     pub async fn leave_last_report(&self) -> anyhow::Result<()> {
         let other = if self.is_second(&self.gate.era()) { Some(&self.first) } else { self.second.as_ref() };
         match other {
-            Some(there) => store(there, &self.last_report()?, true).await,
+            Some(there) => store(there, &self.last_report(there)?, true).await,
             None => Ok(()),
         }
     }
 
-    fn last_report(&self) -> anyhow::Result<LastReport> {
+    fn last_report(&self, there: &Site) -> anyhow::Result<LastReport> {
         let era = self.gate.era();
         let cluster = era.site.id.get().filter(|_| self.has_served.load(Relaxed));
+        let (cluster, revision) =
+            (cluster.context("the gateway has served no cluster")?, era.site.store.content().revision);
+        let rules = Some(era.site.rules())
+            .filter(|rules| *rules != there.standby_of(cluster) && era.site.loss().is_none());
         let topics = era.ends.all().into_iter().map(|(name, found)| {
             (
                 name,
@@ -78,7 +91,9 @@ impl Participant {
         });
         Ok(LastReport {
             gateway: self.id.simple().to_string(),
-            cluster: cluster.context("the gateway has served no cluster")?.clone(),
+            cluster: cluster.clone(),
+            revision,
+            rules: rules.map(|rules| rules.into_iter().map(|(key, value)| (key, value.into())).collect()),
             bootstrap: era.site.cluster.config().bootstrap.clone(),
             era: era.number,
             peers: era.site.latest_gateways(era.number)?,
