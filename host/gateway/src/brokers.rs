@@ -2,7 +2,6 @@
 //!
 //! With [`BrokerNames`], all brokers have the bootstrap port.
 
-mod names;
 mod slots;
 
 use std::borrow::Cow;
@@ -18,8 +17,8 @@ use tokio::sync::mpsc;
 use verbatim_broker::Listener;
 use verbatim_client::cluster::Broker;
 
-pub use self::names::BrokerNames;
 pub(crate) use self::slots::Slots;
+use crate::broker_names::BrokerNames;
 use crate::config::Role;
 
 /// The time after which the slot of a broker that has gone is free for another one.

@@ -6,7 +6,7 @@ use verbatim_broker::Listener;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_net::server::{self, Balancers, Protection};
 
-use crate::brokers::BrokerNames;
+use crate::broker_names::BrokerNames;
 use crate::logins::Logins;
 
 /// How a gateway and its clients reach a cluster.

@@ -8,6 +8,7 @@
 //! - `deployments` writes to that table on behalf of the `module` commands.
 //! - `switching` prepares a live migration from one `side` to the other, and `translation` hides it from the clients.
 
+mod broker_names;
 mod brokers;
 mod clients;
 mod config;
@@ -49,7 +50,7 @@ use verbatim_net::server::{Server, Simulated};
 use verbatim_switch::Participant;
 pub use verbatim_switch::{FailedOver, Losses};
 
-pub use brokers::BrokerNames;
+pub use broker_names::BrokerNames;
 use brokers::Brokers;
 pub use config::{Access, Config};
 use deployments::Deployments;

@@ -18,7 +18,7 @@ impl Site for Shared {
     fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         metrics::write_traffic(self, out)?;
         metrics::write_switches(self, out)?;
-        verbatim_broker::metrics::write_process(out)?;
+        verbatim_broker::metrics::write_process(out, None)?;
         self.modules.write(out)
     }
 

@@ -121,6 +121,7 @@ impl Admission {
         let rules = &write.selection.0;
         let (mut call, mut partition, mut plan) =
             (call(write), RemoteLog::new(rules, &write.partition), None);
+        let (sent, mut dropping) = (Header::read(&write.records).map(|header| header.record_count), None);
         for (judge, name) in judges.iter_mut().zip(write.selection.names()) {
             let judged = match plan {
                 None => judge.judge(call, partition),
@@ -134,8 +135,10 @@ impl Admission {
                 Err(Denied::Failed(_)) if attempts > 1 => return self.ask(judges, write, attempts - 1),
                 Err(denied) => return Err(Refusal { module: Some(name.clone()), ..refusal(judge, &denied) }),
             };
+            let kept = plan.as_ref().and_then(|plan| Some(plan.appends().first()?.header.record_count));
+            dropping = dropping.or((kept != sent).then_some(name));
         }
-        match (plan.as_ref().map(|plan| plan.appends()), call.batches.as_slice()) {
+        let judged = match (plan.as_ref().map(|plan| plan.appends()), call.batches.as_slice()) {
             (Some([placed]), [shown]) if shown.bytes.len() == write.records.len() => {
                 forwarded(&write.records, &shown.bytes, placed)
             }
@@ -143,7 +146,8 @@ impl Admission {
                 ErrorCode::InvalidRecord,
                 "a request must have one batch for each partition",
             )),
-        }
+        };
+        judged.map_err(|refusal| Refusal { module: dropping.cloned(), ..refusal })
     }
 }
 

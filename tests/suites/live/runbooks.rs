@@ -107,7 +107,7 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
     page.section("The clients are at the old cluster")?.follow().map(drop)
 }
 
-/// The cluster that was given up returns, and so does the command.
+/// Gives the target up, and then lets it and the command return.
 fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()> {
     let (command, _) = stopped_at(site, "announce")?;
     site.clusters.new.kafka.freeze(1, true)?;

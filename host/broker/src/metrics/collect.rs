@@ -26,7 +26,7 @@ pub(super) fn write(monitor: &Monitor, out: &mut MetricsWriter<'_>) -> fmt::Resu
     out.one(&families::RETENTION, Some(counters.retention_bytes.get()))?;
     out.one(&families::PROBLEMS, status::problems(monitor).ok().map(wide))?;
     partitions(out, running)?;
-    host(out, counters)?;
+    write_process(out, Some(counters.started_at()))?;
     monitor.more().iter().try_for_each(|more| more.write(out))
 }
 
@@ -169,14 +169,10 @@ fn partitions(out: &mut MetricsWriter<'_>, host: &Host) -> fmt::Result {
     gauge(&families::LOG_SIZE, &|row| i64::try_from(log(row)?.size()).ok())
 }
 
-fn host(out: &mut MetricsWriter<'_>, counters: &Counters) -> fmt::Result {
-    out.family(&families::START_TIME, |series| series.time(&[], counters.started_at()))?;
-    write_process(out)
-}
-
-/// Writes the metrics that a gateway has too.
-pub fn write_process(out: &mut MetricsWriter<'_>) -> fmt::Result {
+/// Writes the metrics of the process, which a gateway has too. `started_at` is the time since 1970.
+pub fn write_process(out: &mut MetricsWriter<'_>, started_at: Option<std::time::Duration>) -> fmt::Result {
     out.family(&families::BUILD_INFO, |series| series.gauge(&[env!("CARGO_PKG_VERSION")], 1))?;
+    out.family(&families::START_TIME, |series| started_at.map_or(Ok(()), |at| series.time(&[], at)))?;
     out.one(&families::OPEN_FILES, process::open_files().map(wide))?;
     out.one(&families::OPEN_FILES_MAX, process::open_files_max())?;
     out.one(&families::MEMORY, process::resident_bytes())

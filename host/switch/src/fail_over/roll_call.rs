@@ -76,7 +76,7 @@ impl FailOver<'_> {
         let addresses = &self.lost.cluster.config().bootstrap;
         reports.retain(|report| match route.stage {
             Stage::Promoting | Stage::Left => {
-                report.cluster == route.attempt.target && report.era > route.era
+                report.cluster == route.attempt.target && report.era >= route.attempt.era
             }
             _ => report.bootstrap.iter().any(|address| addresses.contains(address)),
         });
