@@ -69,7 +69,7 @@ fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
         let clients = Value::from(site.status("clients")?).to_string();
         ensure!(clients.contains(r#""host":"127.0.0.1""#) && !clients.contains(BALANCER), clients);
         let switched = site.switch("")?;
-        switched.says(&["127.0.0.1"])?.never_says(&[BALANCER])?;
+        switched.says(&[r#""host":"127.0.0.1""#])?.never_says(&[BALANCER])?;
         fleet.wait_for_progress().context("after the switch")?;
         for gateway in &site.gateways {
             let log = gateway.log();
@@ -138,10 +138,10 @@ fn add_broker(site: &mut Site) -> anyhow::Result<()> {
 }
 
 fn renew(site: &Site, authority: &Authority, port: u16) -> anyhow::Result<()> {
-    // HAProxy may give each connection to the same gateway, and its checks reach the other certificate of both.
     authority
         .issue(|| authority.is_presented(port, "bootstrap").context("with a key that does not match"))?;
     authority.is_presented(port, "bootstrap").context("after the renewal")?;
+    // HAProxy may give each connection to the same gateway, so only the logs speak for both.
     site.gateways.iter().try_for_each(|gateway| {
         wait_for("the renewal in the log", PATIENCE, || {
             Ok(gateway.log().contains("certificates have changed").then_some(()))

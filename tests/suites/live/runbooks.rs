@@ -123,6 +123,7 @@ fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::
         .lines()
         .find_map(|line| line.strip_prefix("verbatim_gateway_hold_seconds ")?.parse::<f64>().ok());
     ensure!(held > Some(1.0), metrics);
+    ensure!(gateway.get("/readyz")?.0 == 200, "a gateway that holds is not ready");
     page.section("The new cluster does not answer")?.follow()?;
     fleet.wait_for_progress().context("after the fail-over")?;
     ensure!(fail_over(site, site.clusters.new.bootstrap(), "")?.success()?.contains("nothing is lost"));
@@ -203,17 +204,9 @@ fn shows_the_switch(site: &mut Site) -> anyhow::Result<()> {
     );
     let Some(mut browser) = Browser::start()? else { return Ok(()) };
     for width in [1_200, 360] {
-        let (url, picture) = (
-            format!("http://{}/", site.gateways[0].metrics_address()?),
-            std::env::temp_dir().join(format!("switch-{width}.png")),
-        );
-        let seen = browser.look(&Look {
-            url: Some(url),
-            until: Some("Last switch"),
-            width,
-            picture: Some(picture),
-            ..Look::default()
-        })?;
+        let url = format!("http://{}/", site.gateways[0].metrics_address()?);
+        let seen =
+            browser.look(&Look { url: Some(url), until: Some("Last switch"), width, ..Look::default() })?;
         let has_all =
             ["Cluster in use", &target, "switched", "promoting"].iter().all(|text| seen.text.contains(text));
         ensure!(has_all && seen.errors.is_empty() && seen.content_width <= width, "{seen:?}");

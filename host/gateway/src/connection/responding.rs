@@ -210,7 +210,10 @@ impl<'a> Responder<'a> {
 
     /// Notes what a translated response tells about the topics in use, their ends and their leaders.
     fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
-        ends::note(&request.era.ends, request.key, response, &request.written);
+        // Only a fail-over needs the ends, and it needs a second cluster.
+        if self.shared.target.is_some() {
+            ends::note(&request.era.ends, request.key, response, &request.written);
+        }
         match ApiKey::from_number(request.key) {
             Some(ApiKey::Produce) => uses::note_write(&request.era, response, request.producer),
             Some(ApiKey::Fetch) => self.fetched.note(&request.era, response),

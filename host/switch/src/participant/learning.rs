@@ -24,11 +24,11 @@ impl Participant {
         let mut known: Option<BTreeSet<String>> = None;
         while self.second.is_some() {
             sleep(WATCH_INTERVAL).await;
-            let (era, is_serving) =
-                (self.gate.era(), self.gate.has_lease() && self.gate.stage() == Stage::Serving);
-            let Some(peers) = era.site.latest_gateways(era.number).ok().filter(|_| is_serving) else {
+            if !self.gate.has_lease() || self.gate.stage() != Stage::Serving {
                 continue;
-            };
+            }
+            let era = self.gate.era();
+            let Ok(peers) = era.site.latest_gateways(era.number) else { continue };
             let peers = BTreeSet::from_iter(peers.into_keys());
             let is_due = known.as_ref().map_or(!era.is_witnessed, |known| !known.is_subset(&peers));
             if is_due && learn_ends(&era).await.is_err() {
