@@ -68,7 +68,14 @@ impl Following<'_, '_> {
         read?;
         let is_lagging = self.here.store.content().is_lagging;
         let route = self.here.route()?;
-        self.follow_route(&route).await?;
+        self.follow_route(&route)?;
+        if route.stage == Stage::Left {
+            return tokio::select! {
+                biased;
+                () = until_changed(self.here, &route) => Ok(()),
+                error = self.explain_absence(&route) => Err(error),
+            };
+        }
         if !self.own.has_served.load(Relaxed)
             && let Some(cluster) = self.here.rules_to_adopt()?
         {
@@ -102,7 +109,7 @@ impl Following<'_, '_> {
         Ok(())
     }
 
-    async fn follow_route(&self, route: &Route) -> anyhow::Result<()> {
+    fn follow_route(&self, route: &Route) -> anyhow::Result<()> {
         let (here, gate) = (self.here, &self.own.gate);
         self.there.map_or(Ok(()), |there| check_first_start(here, there))?;
         if route.era != gate.era().number && route.stage != Stage::Left {
@@ -115,9 +122,11 @@ impl Following<'_, '_> {
         }
         gate.follow(route);
         lock(&self.own.holds).follow(route, gate.has_lease());
-        if route.stage != Stage::Left {
-            return Ok(());
-        }
+        Ok(())
+    }
+
+    /// Returns the reason why the gateway has not followed its clients to the other cluster.
+    async fn explain_absence(&self, route: &Route) -> anyhow::Error {
         let remedy = match self.there {
             None => "name it in --bootstrap-server or --target".to_owned(),
             Some(there) => {
@@ -127,7 +136,7 @@ impl Following<'_, '_> {
                 lost.unwrap_or_else(|| "check that the gateway can reach it".to_owned())
             }
         };
-        Err(anyhow!("the clients of {} have moved to {}: {remedy}", here.address(), route.attempt.address))
+        anyhow!("the clients of {} have moved to {}: {remedy}", self.here.address(), route.attempt.address)
     }
 
     fn report(&self, route: &Route) -> Report {
@@ -143,6 +152,16 @@ impl Following<'_, '_> {
             level: LEVEL,
             connections: presence.connections,
             ..Report::default()
+        }
+    }
+}
+
+/// Notices a fail-over back to this cluster, while a request to the lost one takes its time to fail.
+async fn until_changed(here: &Site, route: &Route) {
+    loop {
+        sleep(SLOW).await;
+        if here.read_route().await.is_ok_and(|now| now != *route) {
+            return;
         }
     }
 }
