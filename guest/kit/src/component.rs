@@ -5,6 +5,7 @@ pub mod bindings;
 mod convert;
 mod imports;
 mod panics;
+pub(crate) mod registry;
 pub mod rule;
 
 use alloc::string::String;

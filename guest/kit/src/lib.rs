@@ -68,6 +68,7 @@ mod config;
 mod export;
 mod records;
 mod refuse;
+pub mod registry;
 pub mod rule;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;

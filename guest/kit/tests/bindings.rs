@@ -13,7 +13,7 @@ use wit_bindgen_core::wit_parser::{Resolve, UnresolvedPackageGroup};
 use wit_bindgen_core::{Files, WorldGenerator as _};
 use wit_bindgen_rust::{Opts, WithOption};
 
-/// Worlds with one export each, which a module may have beside those of the world `module`.
+/// Worlds with one interface each, which a module may have beside those of the worlds `module` and `rule`.
 const EXPORTS: &str = "
     package verbatim:kit;
 
@@ -28,6 +28,10 @@ const EXPORTS: &str = "
     world packed {
         export verbatim:produce/packed-path@1.1.0;
     }
+
+    world registry {
+        import verbatim:registry/schemas@1.0.0;
+    }
 ";
 
 /// The types that all files share are those of the world `module`.
@@ -38,7 +42,7 @@ const TYPES: (&str, &str) =
 fn are_those_of_the_contract() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/component/generated");
     let update = std::env::var_os("VERBATIM_UPDATE_BINDINGS").is_some();
-    for world in ["module", "membership", "configuration", "packed", "rule"] {
+    for world in ["module", "membership", "configuration", "packed", "registry", "rule"] {
         let path = folder.join(world).with_extension("rs");
         let generated = generate(world);
         if update {

@@ -27,3 +27,8 @@ pub mod with_packed {
 pub mod as_rule {
     include!("generated/rule.rs");
 }
+
+/// Bindings for the import `schemas` alone.
+pub mod with_registry {
+    include!("generated/registry.rs");
+}

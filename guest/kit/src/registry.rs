@@ -1,0 +1,121 @@
+//! The schemas of a registry, for [rules](mod@crate::rule). The host fetches and caches them.
+//!
+//! A rule that calls these functions has the key `registry`, with the registry's address. The host reads that key itself. It
+//! configures the rule before the records of each request, and all answers stay the same until then.
+//!
+//! ```
+//! use verbatim_kit::registry::{self, Format, Schema};
+//! use verbatim_kit::rule::{Record, Verdict};
+//!
+//! fn judge(record: Record) -> Verdict {
+//!     let Some(&[0, a, b, c, d, ..]) = record.value.as_deref() else { return Verdict::refuse("the value has no schema id") };
+//!     match registry::get(u32::from_be_bytes([a, b, c, d])) {
+//!         Ok(schema) if schema.format == Format::Avro => Verdict::Accept,
+//!         Ok(_) => Verdict::refuse("this topic is for Avro"),
+//!         Err(missing) => Verdict::refuse(missing.to_string()),
+//!     }
+//! }
+//!
+//! registry::simulate("orders", [(7, "orders-value", Schema::new(Format::Avro, r#""int""#))]);
+//! let mut record = Record::default();
+//! record.value = Some(vec![0, 0, 0, 0, 7, 2]);
+//! assert_eq!(judge(record), Verdict::Accept);
+//! ```
+
+#[cfg(not(target_arch = "wasm32"))]
+mod simulated;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+#[cfg(not(target_arch = "wasm32"))]
+use self::simulated as host;
+#[cfg(not(target_arch = "wasm32"))]
+pub use self::simulated::simulate;
+#[cfg(target_arch = "wasm32")]
+use crate::component::registry as host;
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Format {
+    /// Apache Avro.
+    Avro,
+    /// Protocol Buffers, as the text of a `.proto` file.
+    Protobuf,
+    /// JSON Schema.
+    JsonSchema,
+}
+
+/// A registered schema.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Schema {
+    /// Its language.
+    pub format: Format,
+    /// The schema itself.
+    pub text: String,
+    /// The names and texts of all schemas to which it refers, also indirectly. Each follows those to which it refers itself.
+    pub references: Vec<(String, String)>,
+}
+
+impl Schema {
+    /// Creates a schema without references.
+    pub fn new(format: Format, text: impl Into<String>) -> Self {
+        Self { format, text: text.into(), references: Vec::new() }
+    }
+}
+
+/// The reason why there is no answer. A rule refuses the record in each case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Missing {
+    /// The registry has no schema with this id.
+    Unknown,
+    /// The schema exceeds a limit of the host or is incomplete, for this reason.
+    Unusable(String),
+    /// The host has to ask the registry first. It ignores the verdict on this record, and shows the record again later.
+    Pending,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Unknown => "the registry has no schema with this id",
+            Self::Unusable(reason) => reason,
+            Self::Pending => "the registry has not answered yet",
+        })
+    }
+}
+
+/// Returns the name of the topic whose records are being judged.
+#[must_use]
+pub fn topic() -> String {
+    host::topic()
+}
+
+/// Returns a number that changes whenever the result of [`get`] would. Equal numbers mean equal schemas, also across topics and
+/// registries, so use it as the key of compiled schemas.
+///
+/// # Errors
+/// Fails as [`get`] does.
+pub fn fingerprint(id: u32) -> Result<u64, Missing> {
+    host::fingerprint(id)
+}
+
+/// Returns the schema with this id.
+///
+/// # Errors
+/// Returns the reason why the host has no such schema.
+pub fn get(id: u32) -> Result<Schema, Missing> {
+    host::get(id)
+}
+
+/// Returns true if the schema with this id is a version of the subject.
+///
+/// # Errors
+/// Fails as [`get`] does.
+pub fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
+    host::has_subject(id, subject)
+}
