@@ -1,6 +1,7 @@
-//! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls` or with the rule `json-schema`, and
-//! `kroxylicious` without a filter. The part `switch` compares a gateway with `--target` before and after a switch.
-//! The values are 1 KiB of JSON, and latency is measured at 1,000 of them per second. The part `idle`
+//! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls`, with the rule `json-schema` or
+//! with `schema-registry` for `avro`, and `kroxylicious` without a filter. Both validators are also measured as native code.
+//! The part `switch` compares a gateway with `--target` before and after a switch.
+//! The values are 1 KiB of JSON or Avro, and latency is measured at 1,000 of them per second. The part `idle`
 //! measures the memory for connections, without and with TLS.
 //!
 //! The routes take turns, and the first round only warms them up. Each figure is the median of the rounds, and ratios are formed
@@ -19,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use verbatim_net::client::Security;
 use verbatim_net::{Reader, Writer};
@@ -32,6 +34,7 @@ use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::Plain;
 use verbatim_tests::parts::is_selected;
+use verbatim_tests::registry::Registry;
 use verbatim_tests::run::Killed;
 use verbatim_tests::{run, tools, wait_for, workspace};
 
@@ -42,10 +45,18 @@ const CONNECTIONS: u64 = 10_000;
 /// The open files of a gateway that do not belong to a client.
 const OTHER_FILES: u64 = 60;
 const PATIENCE: Duration = Duration::from_secs(60);
+const BUILD_MAX: Duration = Duration::from_secs(1_800);
+const NATIVE: &str = "run --quiet --locked --release --manifest-path guest/json-schema/Cargo.toml --target-dir target/guest --package schema-registry --example native";
 const SCHEMA: &str = r#"{"type": "object", "required": ["id", "items"], "properties": {
     "id": {"type": "string"}, "note": {"type": "string"},
     "items": {"type": "array", "items": {"type": "object", "required": ["article", "count"], "properties": {
         "article": {"type": "string"}, "count": {"type": "integer", "minimum": 1}}}}}}"#;
+const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "string"},
+    {"name": "items", "type": {"type": "array", "items": {"type": "record", "name": "Item", "fields": [
+        {"name": "article", "type": "string"}, {"name": "count", "type": "int"}]}}},
+    {"name": "note", "type": "string"}]}"#;
+/// The routes with a rule, and their schemas.
+const RULES: [(&str, &str); 2] = [("json-schema", SCHEMA), ("avro", AVRO)];
 
 /// A way to the broker. Its topic has the same name.
 #[derive(Serialize)]
@@ -64,6 +75,8 @@ struct Round {
     consume: Transfer,
     p50_ms: f64,
     p99_ms: f64,
+    /// The cost of the rule's validator alone, without WebAssembly.
+    native_seconds_per_gb: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -112,7 +125,7 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     let (broker, mut gateway) = (bench::client(kafka)?, Gateway::start(&kafka.bootstrap(), &[])?);
     let route = |name, address, proxy| Route { name, address, proxy, rounds: Vec::new() };
     let mut routes = vec![route("direct", kafka.bootstrap().parse()?, None)];
-    let own = ["gateway", "json-schema"].into_iter().filter(|name| is_selected(name));
+    let own = ["gateway", "json-schema", "avro"].into_iter().filter(|name| is_selected(name));
     routes.extend(own.map(|name| route(name, gateway.address(), Some(gateway.process()))));
     let secured = is_selected("tls").then(|| with_tls(kafka, &[])).transpose()?;
     routes.extend(secured.iter().map(|one| route("tls", one.address(), Some(one.process()))));
@@ -123,11 +136,25 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
         return gateway.stop().map(|()| Vec::new());
     }
     if is_selected("json-schema") {
-        deploy(&gateway, &broker, "json-schema")?;
+        let schema = file_with(SCHEMA)?;
+        deploy(
+            &gateway,
+            &broker,
+            "json-schema",
+            ["bundled:json-schema", "--schema", &schema.path().to_string_lossy()],
+        )?;
     }
-    take_turns(&broker, &mut routes, rounds, percent)?;
+    let registry = if is_selected("avro") { Some(Registry::start()?.context("no registry")?) } else { None };
+    let id = registry.as_ref().map_or(Ok(0), |registry| {
+        deploy(&gateway, &broker, "avro", ["bundled:schema-registry", "--registry", &registry.url])?;
+        registry.register("avro-value", AVRO)
+    })?;
+    take_turns(&broker, &mut routes, rounds, Clients::start(percent, id)?)?;
     let judged = gateway.metric(r#"verbatim_gateway_batches_total{verdict="accepted"}"#)?;
-    ensure!((judged > 0) == is_selected("json-schema"), "the rule has judged {judged} batches");
+    ensure!(
+        (judged > 0) == RULES.iter().any(|(name, _)| is_selected(name)),
+        "the rules have judged {judged} batches"
+    );
     print_table(&routes);
     gateway.stop().map(|()| routes)
 }
@@ -153,15 +180,19 @@ fn around_switch(rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
             rounds: Vec::new(),
         };
         let mut routes = [direct, own];
-        take_turns(&bench::client(site.active())?, &mut routes, rounds, percent)?;
+        take_turns(&bench::client(site.active())?, &mut routes, rounds, Clients::start(percent, 0)?)?;
         print_table(&routes);
         all.extend(routes);
     }
     Ok(all)
 }
 
-fn take_turns(broker: &Client, routes: &mut [Route], rounds: u64, percent: u64) -> anyhow::Result<()> {
-    let mut clients = Clients::start(percent)?;
+fn take_turns(
+    broker: &Client,
+    routes: &mut [Route],
+    rounds: u64,
+    mut clients: Clients,
+) -> anyhow::Result<()> {
     for round in 0..=rounds {
         for route in &mut *routes {
             bench::create_topic(broker, route.name, PARTITIONS)?;
@@ -175,13 +206,15 @@ fn take_turns(broker: &Client, routes: &mut [Route], rounds: u64, percent: u64) 
 }
 
 /// Deploys the rule for a topic's name, where it stays while the topic is deleted and created.
-fn deploy(gateway: &Gateway, broker: &Client, topic: &str) -> anyhow::Result<()> {
-    let schema = tempfile::NamedTempFile::new()?;
-    fs::write(&schema, SCHEMA)?;
+fn deploy(gateway: &Gateway, broker: &Client, topic: &str, rule: [&str; 3]) -> anyhow::Result<()> {
     bench::create_topic(broker, topic, 1)?;
-    let file = schema.path().to_string_lossy();
-    gateway.module(&["deploy", "bundled:json-schema", "--schema", &file, "--topics", topic])?.success()?;
+    gateway.module(&[&["deploy", "--topics", topic], &rule[..]].concat())?.success()?;
     bench::delete_topic(broker, topic)
+}
+
+fn file_with(text: &str) -> anyhow::Result<NamedTempFile> {
+    let file = NamedTempFile::new()?;
+    Ok(fs::write(&file, text).map(|()| file)?)
 }
 
 fn kroxylicious(kafka: &Kafka) -> anyhow::Result<Option<(SocketAddr, Killed)>> {
@@ -202,9 +235,10 @@ struct Clients {
 }
 
 impl Clients {
-    fn start(percent: u64) -> anyhow::Result<Self> {
+    fn start(percent: u64, schema_id: u32) -> anyhow::Result<Self> {
         let mut java = Command::new("java");
         java.arg(format!("-Dauthority={}", certificates().join("ca.pem").display()));
+        java.arg(format!("-Dschema={schema_id}"));
         java.args([
             "-XX:+UseSerialGC",
             "-cp",
@@ -219,7 +253,26 @@ impl Clients {
         // Latency comes first, while the disk has nothing to write.
         let (p50_ms, p99_ms) = self.ask("latency", route, 8)?;
         let (produce, consume) = (self.transfer("produce", route, 5)?, self.transfer("consume", route, 3)?);
-        Ok(Round { produce, consume, p50_ms, p99_ms })
+        let rule = RULES.into_iter().find(|(name, _)| *name == route.name);
+        let native_seconds_per_gb = rule.map(|rule| self.native(rule)).transpose()?;
+        Ok(Round { produce, consume, p50_ms, p99_ms, native_seconds_per_gb })
+    }
+
+    /// Runs the function that the module is built from on one of the same values.
+    fn native(&mut self, (rule, schema): (&str, &str)) -> anyhow::Result<f64> {
+        let (schema, value) = (file_with(schema)?, NamedTempFile::new()?);
+        self.exchange(&format!("sample {} {rule} 0", value.path().display()))?;
+        let mut cargo = Command::new("cargo");
+        cargo.args(NATIVE.split(' ')).arg(rule).args([schema.path(), value.path()]).current_dir(workspace());
+        let printed: Value = serde_json::from_str(&run::run_within(&mut cargo, b"", BUILD_MAX)?.success()?)?;
+        printed.get("seconds_per_gb").and_then(Value::as_f64).context("no figure")
+    }
+
+    fn exchange(&mut self, command: &str) -> anyhow::Result<String> {
+        let (java, mut line) = (&mut self.java.0, String::new());
+        writeln!(java.stdin.as_mut().context("no input")?, "{command}")?;
+        BufReader::new(java.stdout.as_mut().context("no output")?).read_line(&mut line)?;
+        Ok(line)
     }
 
     fn transfer(&mut self, work: &str, route: &Route, seconds: u64) -> anyhow::Result<Transfer> {
@@ -230,14 +283,8 @@ impl Clients {
     }
 
     fn ask(&mut self, work: &str, route: &Route, seconds: u64) -> anyhow::Result<(f64, f64)> {
-        let (java, millis, mut line) = (&mut self.java.0, seconds * 10 * self.percent, String::new());
-        writeln!(
-            java.stdin.as_mut().context("no input")?,
-            "{work} {} {} {millis}",
-            route.address,
-            route.name
-        )?;
-        BufReader::new(java.stdout.as_mut().context("no output")?).read_line(&mut line)?;
+        let millis = seconds * 10 * self.percent;
+        let line = self.exchange(&format!("{work} {} {} {millis}", route.address, route.name))?;
         let (first, second) =
             line.trim().split_once(' ').with_context(|| format!("{}: {work} has failed", route.name))?;
         Ok((first.parse()?, second.parse()?))
@@ -265,6 +312,7 @@ fn print_table(routes: &[Route]) {
         });
     };
     transfer("produce", |round| &round.produce);
+    row("  validator as native code", "direct", &|own, _| own.native_seconds_per_gb.unwrap_or(0.0));
     transfer("consume", |round| &round.consume);
     row("produce p50, ms", "direct", &|own, _| own.p50_ms);
     row("produce p99, ms", "direct", &|own, _| own.p99_ms);

@@ -20,6 +20,7 @@ pub mod migration;
 pub mod parts;
 pub mod programs;
 pub mod proxy;
+pub mod registry;
 pub mod relay;
 pub mod responses;
 pub mod run;

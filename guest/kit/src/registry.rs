@@ -1,7 +1,7 @@
 //! The schemas of a registry, for [rules](mod@crate::rule). The host fetches and caches them.
 //!
 //! A rule that calls these functions has the key `registry`, with the registry's address. The host reads that key itself. It
-//! configures the rule before the records of each request, and all answers stay the same until then.
+//! configures the rule before the records of each request, and the schema of an id stays the same until the next one.
 //!
 //! ```
 //! use verbatim_kit::registry::{self, Format, Schema};

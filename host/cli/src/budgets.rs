@@ -1,6 +1,6 @@
 //! The options that limit the time and memory of modules.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -98,5 +98,16 @@ impl Budgets {
             bytes("module-memory", self.module_memory, config.budgets.rule_memory_bytes)?;
         config.budgets.record_time = self.module_record_time.map(|time| time.0);
         Ok(config)
+    }
+
+    /// Works like [`Self::config`], with the file of --registry-config.
+    pub(super) fn config_with(
+        self,
+        data: Option<&Path>,
+        login: Option<PathBuf>,
+    ) -> Result<ModulesConfig, Usage> {
+        let mut config = self.config(data)?;
+        config.registry_config = login;
+        config.check_login().map(|()| config).map_err(Usage)
     }
 }

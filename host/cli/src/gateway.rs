@@ -61,8 +61,9 @@ impl Gateway {
             .ok_or_else(|| missing("gateway", "bootstrap-server", "brokers of the cluster to forward to"))?;
         let options = self.options.or(file);
         let remote = options.remote()?;
+        let registry_config = options.registry_config.clone();
         let settings = options.config(cluster.cluster())?;
-        let mut modules = self.budgets.or(budgets).config(None)?;
+        let mut modules = self.budgets.or(budgets).config_with(None, registry_config)?;
         if self.accept_lost_state {
             return super::block_on(recovery::accept_loss(&settings, output));
         } else if let Some(lost) = &self.fail_over_from {

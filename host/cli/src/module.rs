@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use verbatim_admin::connect::Bootstrap;
 use verbatim_engine::{Compiler, Inspection, MAX_MODULE_LEN, Module as Loaded};
+use verbatim_modules::ModulesConfig;
 
 use super::budgets::Budgets;
 use super::output::Output;
@@ -129,7 +130,11 @@ fn read_stdin(bytes_max: usize) -> io::Result<Vec<u8>> {
 
 /// Compiles and checks a module that was read from this file.
 fn load(file: &Path, bytes: &[u8], budgets: Budgets) -> anyhow::Result<Loaded> {
-    let (config, cache) = (budgets.config(None)?, cache().filter(|_| bytes.len() >= CACHED_LEN_MIN));
+    load_with(file, bytes, &budgets.config(None)?)
+}
+
+fn load_with(file: &Path, bytes: &[u8], config: &ModulesConfig) -> anyhow::Result<Loaded> {
+    let cache = cache().filter(|_| bytes.len() >= CACHED_LEN_MIN);
     let engine = config.engine(cache.as_deref()).or_else(|_| config.engine(None))?;
     Loaded::load(&engine, bytes).with_context(|| format!("cannot use the module, file=`{}`", file.display()))
 }

@@ -77,7 +77,7 @@ impl Serve {
         named.extend(self.module.into_iter().flatten());
         let allows_plaintext = options.allow_plaintext;
         let tables = std::mem::take(&mut options.mirror);
-        let remote = options.remote()?;
+        let (remote, registry_config) = (options.remote()?, options.registry_config.take());
         let config = options.config()?;
         let addresses: Vec<SocketAddr> = config.listen.iter().map(|listener| listener.address).collect();
         let is_secured = config
@@ -94,7 +94,7 @@ impl Serve {
         } else {
             warn_of_plaintext(&config.listen);
         }
-        let mut stored = self.budgets.or(budgets).config(Some(&config.data))?;
+        let mut stored = self.budgets.or(budgets).config_with(Some(&config.data), registry_config)?;
         stored.without_cache = self.dry_run;
         if !self.dry_run {
             // A folder that cannot be used is reported before modules are read from it. The broker locks it again.

@@ -10,6 +10,7 @@ mod engine;
 mod instance;
 mod limits;
 mod load_error;
+mod lookups;
 mod machine_code;
 mod module;
 mod rule;

@@ -3,6 +3,7 @@
 use verbatim_contract::{Description, Position, Replica};
 
 use crate::judged::Judged;
+use crate::registry::Awaited;
 use crate::review::review;
 use crate::{Call, Denied, Failure, Misconfigured, Partition, RefusedRecord, Stamp};
 
@@ -57,6 +58,12 @@ pub trait Judge<P: Partition> {
     fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
         let _ = keys;
         Ok(())
+    }
+
+    /// Returns the schema for lack of which the last review has refused its request. Judge it again after the wait.
+    #[doc(hidden)]
+    fn awaited(&self) -> Option<Awaited> {
+        None
     }
 
     /// Returns the largest size that the module's memory has had, in bytes, or 0 if this is unknown.

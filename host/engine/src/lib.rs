@@ -141,9 +141,12 @@ mod plan;
 mod poison;
 mod records;
 mod refusal_code;
+#[doc(hidden)]
+pub mod registry;
 mod review;
 mod rewrite;
 mod settlement;
+mod shrink;
 mod stage;
 mod stamp;
 mod swap;
@@ -174,6 +177,8 @@ pub use records::{Compress, Inflate, Inflated, RecordReader, plain_records};
 pub use refusal_code::{Code, denied_code, failure_code, poisoned_code, refusal_code};
 pub use review::{MAX_REFUSED_RECORDS, RefusedRecord};
 pub use rewrite::MAX_REWRITTEN_LEN;
+#[doc(hidden)]
+pub use shrink::{ENLARGED_REMEDY, shrunk};
 pub use stage::{MAX_KEY_LEN, MAX_PIECE_LEN, MAX_TRACE_LEN, MAX_TRACE_LINES};
 pub use swap::{
     Before, Bound, CallRecording, Cause, Counts, Difference, Event, Generation, MAX_DIFFERENCES, MAX_HISTORY,

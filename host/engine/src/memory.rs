@@ -50,6 +50,8 @@ pub struct Memory {
     pub compress: Compress,
     /// The module's own configuration.
     pub config: BTreeMap<String, String>,
+    /// The name of the topic, which rules need to ask a schema registry.
+    pub topic: Option<String>,
     reader: RecordReader,
 }
 
@@ -72,6 +74,7 @@ impl Memory {
             inflate: |_, _| Err(Unreadable::UnknownCodec),
             compress: |codec, _| Err(format!("unsupported codec, codec=`{codec}`")),
             config: BTreeMap::new(),
+            topic: None,
             reader: RecordReader::default(),
             policy,
         }
@@ -177,6 +180,9 @@ impl Partition for Memory {
     }
     fn keys(&mut self, module: &str) -> Vec<(String, String)> {
         keys_of(module, &self.config)
+    }
+    fn topic(&mut self) -> Option<String> {
+        self.topic.clone()
     }
     fn trace(&mut self, line: &str) {
         self.lines.push(line.to_owned());

@@ -81,6 +81,12 @@ pub trait Partition: Any + Send {
         Vec::new()
     }
 
+    /// Returns the name of the topic, from which rules derive the subjects of its schemas. By default there is none, and rules
+    /// find no schema.
+    fn topic(&mut self) -> Option<String> {
+        None
+    }
+
     /// Logs a line that the module wrote. Its size and rate are already limited.
     fn trace(&mut self, line: &str);
 }

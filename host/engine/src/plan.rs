@@ -5,6 +5,7 @@ use verbatim_batch::{HEADER_LEN, Header};
 use verbatim_contract::{EpochEntry, SourcePosition};
 
 use crate::Digest;
+use crate::shrink::shrunk;
 
 /// The effect of an accepted request on a partition. Only the engine creates plans, after verifying the
 /// invariants.
@@ -45,6 +46,16 @@ impl Plan {
     #[must_use]
     pub fn appends(&self) -> &[Placed] {
         &self.appends
+    }
+
+    /// Compresses the batches that modules have made longer than this. Only for normal topics, because copies keep their codecs.
+    #[doc(hidden)]
+    pub fn shrink_to(&mut self, len_max: usize) {
+        for placed in self.appends.iter_mut().filter(|placed| HEADER_LEN + placed.payload.len() > len_max) {
+            if let Some((header, payload)) = shrunk(&placed.header, &placed.payload) {
+                (placed.header, placed.head, placed.payload) = (header, header.to_bytes(), payload);
+            }
+        }
     }
 
     /// Returns the batches that are already stored (R21, R33).

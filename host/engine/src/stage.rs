@@ -22,6 +22,7 @@ pub const MAX_PIECE_LEN: u32 = 1 << 20;
 pub const MAX_KEY_LEN: usize = 255;
 
 const TRACE_LINES_PER_SECOND: i64 = 10;
+const SCHEMA_LEN_MIN: usize = 32 << 10;
 
 /// The number of bytes that a module has requested during a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +35,11 @@ pub(crate) struct HandedOver {
 impl HandedOver {
     pub(crate) fn add_records(&mut self, bytes: usize) {
         self.records = self.records.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
+    }
+
+    /// Adds the time for compiling a schema, which a call gets for each of them however short it is.
+    pub(crate) fn add_schema(&mut self, bytes: usize) {
+        self.add_settings(if bytes == 0 { 0 } else { bytes.max(SCHEMA_LEN_MIN) });
     }
 
     pub(crate) fn add_settings(&mut self, bytes: usize) {

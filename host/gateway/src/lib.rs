@@ -29,6 +29,7 @@ mod repeats;
 mod rules;
 mod shared;
 mod side;
+mod size_limits;
 mod switching;
 mod table;
 mod translation;

@@ -1,5 +1,6 @@
 //! Lets the modules of each topic judge a Produce request.
 
+mod enlarged;
 mod gaps;
 mod judged;
 mod refused;
@@ -17,6 +18,7 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_switch::Era;
 
+pub(crate) use self::enlarged::Enlarged;
 pub(crate) use self::gaps::Gaps;
 pub(crate) use self::judged::Judged;
 pub(crate) use self::refused::{Answer, Refused};
@@ -42,6 +44,10 @@ pub(crate) async fn judge(
     }
     while !judged.is_complete() {
         judged = shared.admission.run(|admission| judged.advance(admission)).await?;
+        judged.wait_for_schema().await;
+    }
+    if !judged.enlarged.is_empty() {
+        Box::pin(judged.enlarged.fit(shared, era, &mut judged.request)).await?;
     }
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);

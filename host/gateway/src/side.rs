@@ -10,6 +10,7 @@ use verbatim_switch::Site;
 
 use crate::config::{Access, Role};
 use crate::logins::Logins;
+use crate::size_limits::SizeLimits;
 use crate::table::Table;
 use crate::versions::Asked;
 
@@ -24,6 +25,7 @@ pub(crate) struct Side {
     table: Mutex<Arc<Table>>,
     pub(crate) versions: Asked,
     pub(crate) logins: Logins,
+    pub(crate) size_limits: SizeLimits,
 }
 
 impl Side {
@@ -31,7 +33,15 @@ impl Side {
         let config = own_config(&own);
         let (site, cluster) =
             (Arc::new(Site::new(&config)), Cluster::new(ClusterConfig { attempts_max: 2, ..config }));
-        Self { role, cluster, site, table: Mutex::default(), versions: Asked::default(), logins }
+        Self {
+            role,
+            cluster,
+            site,
+            table: Mutex::default(),
+            versions: Asked::default(),
+            logins,
+            size_limits: SizeLimits::default(),
+        }
     }
 
     pub(crate) fn address(&self) -> String {

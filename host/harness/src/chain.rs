@@ -1,15 +1,17 @@
 //! A judge for tests that consists of an admission module, a rule, and the keys of their topics.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use verbatim_engine::contract::{Description, Position, Replica};
-use verbatim_engine::{Call, Judge, Judged, Memory, NotJoined, RefusedRecord};
+use verbatim_engine::{Call, Denied, Judge, Judged, Memory, NotJoined, RefusedRecord};
 
 pub(crate) struct Chain {
     pub(crate) admission: Box<dyn Judge<Memory>>,
     pub(crate) rule: Option<Box<dyn Judge<Memory>>>,
     /// Keys for topics that do not have them.
     pub(crate) keys: BTreeMap<String, String>,
+    pub(crate) topic: Option<String>,
     pub(crate) refused: Vec<RefusedRecord>,
 }
 
@@ -22,10 +24,21 @@ impl Judge<Memory> for Chain {
         for (key, value) in &self.keys {
             partition.config.entry(key.clone()).or_insert_with(|| value.clone());
         }
-        let judged = self.admission.judge(call, partition);
+        partition.topic = partition.topic.or_else(|| self.topic.clone());
+        let mut judged = self.admission.judge(call, partition);
         self.refused.clear();
-        let Some(rule) = self.rule.as_mut().filter(|_| judged.verdict.is_ok()) else { return judged };
-        let judged = rule.review(judged);
+        let (Some(rule), Ok(plan)) = (self.rule.as_mut(), &judged.verdict) else { return judged };
+        let again = judged.partition.topic.is_some().then(|| (plan.clone(), Instant::now()));
+        judged = rule.review(judged);
+        while let (Some((plan, begun)), Err(Denied::Refused(refusal))) = (&again, &mut judged.verdict)
+            && let Some(awaited) = rule.awaited()
+        {
+            if let Err(text) = awaited.block(*begun) {
+                refusal.text = text;
+                break;
+            }
+            judged = rule.review(Judged { verdict: Ok(plan.clone()), ..judged });
+        }
         self.refused = rule.refused_records();
         judged
     }

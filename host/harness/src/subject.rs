@@ -92,12 +92,19 @@ impl Subject {
     /// # Errors
     /// Fails if the module no longer starts, although it did before.
     pub fn judge(&self) -> Result<Box<dyn Judge<Memory>>, Failure> {
+        self.judge_of(None)
+    }
+
+    /// Creates a judge for the records of a real topic, for which a rule may ask its schema registry.
+    #[doc(hidden)]
+    pub fn judge_of(&self, topic: Option<&str>) -> Result<Box<dyn Judge<Memory>>, Failure> {
         let (admission, rule) = match (self.make)()? {
             judge if self.is_rule => (Box::new(Native::new(ExactMirroring)) as _, Some(judge)),
             judge if self.keys.is_empty() => return Ok(judge),
             judge => (judge, None),
         };
-        Ok(Box::new(Chain { admission, rule, keys: self.keys.clone(), refused: Vec::new() }))
+        let (keys, topic) = (self.keys.clone(), topic.map(str::to_owned));
+        Ok(Box::new(Chain { admission, rule, keys, topic, refused: Vec::new() }))
     }
 }
 

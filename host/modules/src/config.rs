@@ -1,13 +1,17 @@
 //! The settings with which modules are compiled, limited and stored.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use verbatim_engine::{Budgets, Compiler, Engine, EngineSettings, Limits, LoadError};
 
+use super::registries::Registries;
 use super::store::FOLDER;
 
 /// The folder of compiled modules, inside the folder of the modules themselves.
 const COMPILED: &str = "compiled";
+/// The folder of saved schemas, inside that of compiled modules, which only this user can write to.
+const SCHEMAS: &str = "schemas";
 
 /// The settings for [`Modules::open`](super::Modules::open).
 #[derive(Clone, Debug, Default)]
@@ -27,22 +31,38 @@ pub struct ModulesConfig {
     pub limits: Limits,
     /// The limits that differ for rules.
     pub budgets: Budgets,
+    /// The file with the login at a schema registry, in the properties of Confluent's clients.
+    pub registry_config: Option<PathBuf>,
 }
 
 impl ModulesConfig {
     /// Creates an engine with these limits that keeps compiled modules in a folder, which only this user may write to.
     ///
     /// # Errors
-    /// Fails if this machine cannot run modules, or if the folder cannot be used.
+    /// Fails if this machine cannot run modules, or if the folder or the login at the schema registry cannot be used.
     pub fn engine(&self, folder: Option<&Path>) -> Result<Engine, LoadError> {
+        self.with_registries(folder).map(|(engine, _)| engine)
+    }
+
+    /// Checks the file with the login at the schema registry.
+    #[doc(hidden)]
+    pub fn check_login(&self) -> Result<(), String> {
+        Registries::new(self.registry_config.as_deref(), None).map(drop)
+    }
+
+    fn with_registries(&self, folder: Option<&Path>) -> Result<(Engine, Arc<Registries>), LoadError> {
+        let registries =
+            Registries::new(self.registry_config.as_deref(), folder.map(|folder| folder.join(SCHEMAS)));
+        let registries = Arc::new(registries.map_err(|text| LoadError::Engine { text })?);
         let (limits, folder, compiler) = (self.limits, folder.map(Path::to_owned), self.compiler.clone());
-        Engine::with_budgets(EngineSettings { limits, folder, compiler }, self.budgets)
+        let engine = Engine::with_budgets(EngineSettings { limits, folder, compiler }, self.budgets)?;
+        Ok((engine.with_registries(Arc::<Registries>::clone(&registries)), registries))
     }
 
     /// Creates the engine for the data folder. Without compiled modules, starting takes longer, but has the same result.
-    pub(super) fn own_engine(&self) -> Result<Engine, LoadError> {
+    pub(super) fn own_engine(&self) -> Result<(Engine, Arc<Registries>), LoadError> {
         if self.without_cache {
-            return self.engine(None);
+            return self.with_registries(None);
         }
         let own = self.data.as_ref().map(|data| data.join(FOLDER)).map(|modules| {
             // The engine creates the folder of compiled modules for this user only; its parent has the usual permissions.
@@ -50,10 +70,10 @@ impl ModulesConfig {
             let _ = std::fs::create_dir_all(&modules);
             modules.join(COMPILED)
         });
-        let Some(folder) = own.as_ref().or(self.cache.as_ref()) else { return self.engine(None) };
-        self.engine(Some(folder)).or_else(|error| {
+        let Some(folder) = own.as_ref().or(self.cache.as_ref()) else { return self.with_registries(None) };
+        self.with_registries(Some(folder)).or_else(|error| {
             tracing::warn!(%error, "cannot keep compiled modules: they will be compiled at every start");
-            self.engine(None)
+            self.with_registries(None)
         })
     }
 }

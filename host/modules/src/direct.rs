@@ -11,13 +11,16 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use bytes::Bytes;
 use verbatim_broker::TopicKeys;
 use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_client::BoxFuture;
+use verbatim_engine::registry::Awaited;
 use verbatim_engine::{Call, Denied, Failure, Judge as _, Judged, Plan, Poison, PoisonKey, SlotJudge};
 use verbatim_mirror::direct::{Admission, Refusal, Remote};
+use verbatim_protocol::clock::now_ms;
 
 use super::{Modules, Topics};
 use crate::remote::{Pool, RemoteLog, Rules, lock, printable};
@@ -70,15 +73,19 @@ impl Admission for DirectAdmission {
             let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
             rules.id.get_or_init(|| remote.copy_id.as_u64_pair());
             let judges_headers = rules.module == DEFAULT_MODULE && rules.rules.is_empty() && !rules.validates;
+            let (begun, arrival_ms) = (Instant::now(), now_ms());
             if judges_headers && batches.len() <= INLINE_BYTES_MAX {
-                return self.0.judge(&rules, remote, batches);
+                return self.0.judge(&rules, remote, Piece::new(batches, arrival_ms), &mut None);
             }
-            let (inner, remote) = (Arc::clone(&self.0), remote.clone());
-            self.0
-                .pool
-                .run(move || inner.judge(&rules, &remote, batches))
-                .await
-                .map_err(Refusal::Temporary)?
+            loop {
+                let (inner, rules, remote) = (Arc::clone(&self.0), Arc::clone(&rules), remote.clone());
+                let (piece, mut awaited) = (Piece::new(batches.clone(), arrival_ms), None);
+                let judging = move || (inner.judge(&rules, &remote, piece, &mut awaited), awaited);
+                match self.0.pool.run(judging).await.map_err(Refusal::Temporary)? {
+                    (judged, None) => return judged,
+                    (_, Some(awaited)) => awaited.wait(begun).await.map_err(Refusal::Temporary)?,
+                }
+            }
         })
     }
 }
@@ -104,7 +111,14 @@ impl Inner {
 })
     }
 
-    fn judge(&self, rules: &Arc<Rules>, remote: &Remote, batches: Bytes) -> Result<Bytes, Refusal> {
+    /// Sets `awaited` if the result only says that a rule lacks this schema.
+    fn judge(
+        &self,
+        rules: &Arc<Rules>,
+        remote: &Remote,
+        piece: Piece,
+        awaited: &mut Option<Awaited>,
+    ) -> Result<Bytes, Refusal> {
         let mut judge = self.take_judge(&rules.module).map_err(Refusal::Final)?;
         let mut reviewers = rules
             .rules
@@ -112,12 +126,13 @@ impl Inner {
             .map(|name| self.take_judge(name))
             .collect::<Result<Vec<_>, _>>()
             .map_err(Refusal::Final)?;
-        let judged = Piece::new(batches).judge(rules, remote, |call| {
+        let judged = piece.judge(rules, remote, |call| {
             let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition));
             let mut accepted = self.accepted(rules, &judge, judged)?;
             for rule in &mut reviewers {
                 let (call, partition, plan) = accepted;
                 let judged = rule.review(Judged { call, partition, verdict: Ok(plan) });
+                *awaited = rule.awaited().filter(|_| judged.verdict.is_err());
                 accepted = self.accepted(rules, rule, judged)?;
             }
             Ok((accepted.0, accepted.2))

@@ -9,11 +9,11 @@ use verbatim_batch::{HEADER_LEN, Header, crc_matches, reseal};
 use verbatim_broker::TopicKeys;
 use verbatim_client::cluster::Partition;
 use verbatim_engine::contract::{Framing, Position, Request};
+use verbatim_engine::registry::Awaited;
 use verbatim_engine::{
     Call, Denied, Failure, Judge as _, Judged, Placed, RefusedRecord, SlotJudge, refusal_code,
 };
 use verbatim_protocol::ErrorCode;
-use verbatim_protocol::clock::now_ms;
 
 use crate::Modules;
 use crate::remote::{Pool, RemoteLog, Rules, printable};
@@ -57,6 +57,8 @@ pub struct Write {
     pub records: Bytes,
     pub acks: i16,
     pub api_version: i16,
+    /// The arrival of the request.
+    pub arrival_ms: i64,
 }
 
 /// The error that a producer gets instead of the broker's response.
@@ -67,11 +69,20 @@ pub struct Refusal {
     pub records: Vec<RefusedRecord>,
     /// The name by which the topic selects the module that has refused the batch, or failed on it.
     pub module: Option<String>,
+    /// The schema with which the batch can be judged again.
+    pub awaited: Option<Box<Awaited>>,
+}
+
+/// A batch that modules have changed.
+pub struct Changed {
+    pub batch: Bytes,
+    /// The names of those that have made it larger, for messages.
+    pub enlarged_by: String,
 }
 
 impl Refusal {
     pub fn new(code: ErrorCode, text: impl Into<String>) -> Self {
-        Self { code: code.number(), text: text.into(), records: Vec::new(), module: None }
+        Self { code: code.number(), text: text.into(), records: Vec::new(), module: None, awaited: None }
     }
 
     /// Returns an error after which the producer tries again.
@@ -101,7 +112,7 @@ impl Admission {
     }
 
     /// Returns the batch to forward instead of the received one, if a module has changed it. Blocks the thread.
-    pub fn judge(&self, write: &Write) -> Result<Option<Bytes>, Refusal> {
+    pub fn judge(&self, write: &Write) -> Result<Option<Changed>, Refusal> {
         let take = |name: &String| {
             let missing = || Refusal::retriable(format!("the gateway has not loaded the module {name}"));
             self.pool.take(&self.modules, name).ok_or_else(missing)
@@ -117,11 +128,12 @@ impl Admission {
         judges: &mut [SlotJudge<RemoteLog>],
         write: &Write,
         attempts: usize,
-    ) -> Result<Option<Bytes>, Refusal> {
+    ) -> Result<Option<Changed>, Refusal> {
         let rules = &write.selection.0;
         let (mut call, mut partition, mut plan) =
             (call(write), RemoteLog::new(rules, &write.partition), None);
         let (sent, mut dropping) = (Header::read(&write.records).map(|header| header.record_count), None);
+        let (mut len, mut enlarging) = (write.records.len(), Vec::new());
         for (judge, name) in judges.iter_mut().zip(write.selection.names()) {
             let judged = match plan {
                 None => judge.judge(call, partition),
@@ -135,8 +147,11 @@ impl Admission {
                 Err(Denied::Failed(_)) if attempts > 1 => return self.ask(judges, write, attempts - 1),
                 Err(denied) => return Err(Refusal { module: Some(name.clone()), ..refusal(judge, &denied) }),
             };
-            let kept = plan.as_ref().and_then(|plan| Some(plan.appends().first()?.header.record_count));
-            dropping = dropping.or((kept != sent).then_some(name));
+            let placed = plan.as_ref().and_then(|plan| plan.appends().first());
+            dropping = dropping.or((placed.map(|placed| placed.header.record_count) != sent).then_some(name));
+            let before =
+                std::mem::replace(&mut len, placed.map_or(0, |placed| HEADER_LEN + placed.payload.len()));
+            enlarging.extend((len > before).then_some(name.as_str()));
         }
         let judged = match (plan.as_ref().map(|plan| plan.appends()), call.batches.as_slice()) {
             (Some([placed]), [shown]) if shown.bytes.len() == write.records.len() => {
@@ -147,7 +162,8 @@ impl Admission {
                 "a request must have one batch for each partition",
             )),
         };
-        judged.map_err(|refusal| Refusal { module: dropping.cloned(), ..refusal })
+        let changed = judged.map_err(|refusal| Refusal { module: dropping.cloned(), ..refusal })?;
+        Ok(changed.map(|batch| Changed { batch, enlarged_by: enlarging.join(" and ") }))
     }
 }
 
@@ -163,7 +179,7 @@ fn call(write: &Write) -> Call {
         shown_epoch: 0,
     };
     let request = Request {
-        now_ms: now_ms(),
+        now_ms: write.arrival_ms,
         acks: write.acks,
         api_version: write.api_version,
         transactional: false,
@@ -222,6 +238,7 @@ fn refusal(judge: &SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
             text: format!("{cause}, refused by {module}"),
             records: judge.refused_records(),
             module: None,
+            awaited: judge.awaited().map(Box::new),
         },
         Denied::Failed(Failure::Start { .. }) => Refusal::retriable(format!("{module}: {cause}")),
         Denied::Failed(_) => Refusal {

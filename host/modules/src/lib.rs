@@ -29,6 +29,7 @@ mod in_progress;
 mod judges;
 mod metrics;
 mod problems;
+mod registries;
 mod remote;
 mod rollback;
 mod section;
@@ -56,6 +57,7 @@ use in_progress::InProgress;
 pub use in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_TIME_MAX};
 use metrics::Outcomes;
 pub use problems::{Problem, problems, problems_within};
+use registries::Registries;
 pub use status::{Explanation, Served, Status};
 use store::Store;
 pub use store::{Entry, HISTORY_MAX, Outcome, StoreError};
@@ -65,6 +67,7 @@ pub use topics::{Judged, JudgedMirror, Topics};
 /// Modules by the names that topics select them by.
 pub struct Modules {
     engine: Engine,
+    registries: Arc<Registries>,
     /// The names are never freed, because [`Self::iter`] lends them while others are added.
     named: RwLock<BTreeMap<&'static str, Arc<Named>>>,
     /// The number of times that a name was added or removed.
@@ -195,15 +198,25 @@ impl Modules {
         Ok(Self::empty(engine, Store::without_folder()))
     }
 
-    fn empty(engine: Engine, store: Store) -> Self {
+    fn empty((engine, registries): (Engine, Arc<Registries>), store: Store) -> Self {
         let store = Arc::new(store);
         let events = Events::start(Arc::clone(&store));
         let (named, revision, switching, deploying) = Default::default();
         let shadow_requests_wait = SHADOW_REQUESTS_WAIT;
-        Self { engine, named, revision, switching, deploying, store, events, shadow_requests_wait }
+        Self {
+            engine,
+            registries,
+            named,
+            revision,
+            switching,
+            deploying,
+            store,
+            events,
+            shadow_requests_wait,
+        }
     }
 
-    fn with(engine: Engine, store: Store) -> Result<Self, ModulesError> {
+    fn with(engine: (Engine, Arc<Registries>), store: Store) -> Result<Self, ModulesError> {
         let mut modules = Self::empty(engine, store);
         modules.add(DEFAULT_MODULE, verbatim_artifact::exact_mirroring()?)?;
         for (name, _) in modules.store.deployed().into_iter().filter(|(name, _)| name != DEFAULT_MODULE) {

@@ -128,7 +128,9 @@ impl MetricsSource for Modules {
     }
 
     fn section(&self) -> Option<Section> {
-        Some(section::section(self))
+        let mut section = section::section(self);
+        section.problems.extend(self.registries.problems());
+        Some(section)
     }
 }
 

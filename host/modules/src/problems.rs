@@ -9,6 +9,8 @@ mod limits;
 
 /// The package of the contract.
 const PACKAGE: &str = "verbatim:produce/";
+/// The interface of schema registries, which is a package of its own. The engine compares its types.
+const SCHEMAS: &str = "verbatim:registry/schemas@1.";
 /// The first bytes of a core module and of a component.
 const CORE: &[u8] = b"\0asm\x01\0\0\0";
 const COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
@@ -115,6 +117,7 @@ fn of_core_module(file: &[u8]) -> Vec<Problem> {
 
 /// Returns one problem for all imports from outside the contract, because they have the same cause.
 fn foreign_imports(mut names: Vec<String>) -> Option<Problem> {
+    names.retain(|name| !name.starts_with(SCHEMAS));
     names.sort();
     names.dedup();
     let remedy = "build it from a template of `verbatim module new`, which answers the imports of WASI itself: modules have no access to files, network or clock";

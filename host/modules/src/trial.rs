@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use verbatim_batch::{Batch, Records, TimestampType, frames};
 use verbatim_broker::module_keys;
-use verbatim_broker::properties::{REWRITE, selects};
+use verbatim_broker::properties::{EXACT, REWRITE, selects};
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
-use verbatim_engine::{Judge, LoadError, Memory, Module};
+use verbatim_engine::{ENLARGED_REMEDY, Judge, LoadError, Memory, Module};
 use verbatim_harness::{Fate, Sample, Subject};
 use verbatim_protocol::names::first_of;
 
@@ -64,17 +64,23 @@ impl Trial<'_> {
             by_keys.entry(keys).or_default().push((topic, may_rewrite));
         }
         let (current, mut unchangeable) = (self.topics.configs(), Vec::new());
-        let is_declared = declares_rewrites(self.bytes);
+        let (is_declared, mut enlarges) = (declares_rewrites(self.bytes), false);
         for (keys, topics) in by_keys {
             // Without keys, a module such as `redact` changes nothing.
             let is_declared = is_declared || description.rewrites && !keys.is_empty();
-            let mut judge =
-                Subject::module(self.module).with_keys(keys).judge().map_err(LoadError::Failed)?;
+            self.check_registry(&keys)?;
+            let subject = Subject::module(self.module).with_keys(keys);
+            let mut judge = subject.judge().map_err(LoadError::Failed)?;
             let of_made_up = fates(made_up(), judge.as_mut());
             let changes = is_declared || of_made_up.iter().any(is_change);
             for (topic, may_rewrite) in topics {
+                if self.module.has_registry() {
+                    judge = subject.judge_of(Some(topic)).map_err(LoadError::Failed)?;
+                }
                 let rewritten_with = current.get(topic).filter(|now| may_rewrite && selects(now, self.name));
                 let fates = fates(self.stored(topic, rewritten_with).into_iter(), judge.as_mut());
+                enlarges |=
+                    may_rewrite && (changes || fates.iter().any(is_change)) && is_normal(configs.get(topic));
                 if forwards && fates.iter().chain(&of_made_up).any(|fate| *fate == Fate::Dropped) {
                     return Err(SwapError::Suite { suite: TRIAL, failed: format!("on {topic}, {DROPS}") });
                 } else if !may_rewrite && (changes || fates.iter().any(is_change)) {
@@ -87,6 +93,12 @@ impl Trial<'_> {
                 }
             }
         }
+        if enlarges {
+            self.requester.report(format!(
+                "note: a batch that the changes of {} make too large for its topic is compressed; if that is not enough, it is refused: then {ENLARGED_REMEDY}",
+                self.name
+            ));
+        }
         if unchangeable.is_empty() {
             return Ok(());
         }
@@ -96,6 +108,15 @@ impl Trial<'_> {
             first_of(&unchangeable, unchangeable.len())
         );
         Err(SwapError::Suite { suite: TRIAL, failed })
+    }
+
+    fn check_registry(&self, keys: &[(String, String)]) -> Result<(), SwapError> {
+        self.module.check_registry(keys).map_err(|cause| SwapError::Suite {
+            suite: TRIAL,
+            failed: format!(
+                "{cause}. Correct this, or accept with --force that all writes wait for the registry"
+            ),
+        })
     }
 
     /// Returns recent records of a topic. If the version in service may have changed them, with these configs, leaves out those
@@ -113,6 +134,11 @@ impl Trial<'_> {
         }
         stored
     }
+}
+
+/// Returns true unless the topic is a copy, which has no limit of its own.
+fn is_normal(properties: Option<&Properties>) -> bool {
+    properties.and_then(|properties| properties.get(EXACT)).is_none_or(|value| value.trim() != "true")
 }
 
 fn is_change(fate: &Fate) -> bool {

@@ -20,6 +20,7 @@ mod kerberos;
 mod oauth;
 mod quoted;
 mod readings;
+mod registry;
 mod sasl;
 mod scram;
 mod security;
@@ -55,6 +56,8 @@ pub use channel::Channel;
 pub use config::{ClientConfig, ClientProperties, Peer};
 pub use error::ClientError;
 use first_exchange::of_first_exchange;
+#[doc(hidden)]
+pub use registry::{RegistryLogin, RegistryUrl};
 pub use security::Security;
 use throttle::Throttle;
 pub(crate) use tls::Tls;

@@ -204,6 +204,13 @@ impl Properties {
         Self { given, ..self.clone() }.renewed()
     }
 
+    /// Works like [`Self::within`], but leaves out the general properties.
+    pub(crate) fn only(&self, scope: &str) -> Result<Self, PropertyError> {
+        let mut own = self.clone();
+        own.given.retain(|name, _| name.starts_with(scope));
+        own.within(scope)
+    }
+
     /// Returns the first of these properties that is set, without surrounding white space. Marks it as used, as well as the others
     /// that have the same value.
     pub(crate) fn text(&self, names: &[&str]) -> Option<&str> {

@@ -1,4 +1,7 @@
+import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -14,17 +17,19 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.utils.ByteUtils;
 
 /**
  * The clients of the benchmark `gateway`, in one process, so that their code stays compiled. Answers each line
  * `produce|consume|latency BOOTSTRAP TOPIC MILLISECONDS` with two numbers: megabytes of values and seconds, or the
- * median and the 99th percentile in milliseconds.
+ * median and the 99th percentile in milliseconds. `sample FILE TOPIC 0` writes one value of the topic to the file.
  */
 public final class Measure {
     private static final int VALUE_BYTES = 1_024;
     /** The time between two records whose latency is measured. */
     private static final long INTERVAL_NANOS = 1_000_000;
     private static final byte[][] ORDERS = IntStream.range(0, 1_000).mapToObj(Measure::order).toArray(byte[][]::new);
+    private static final byte[][] AVRO = IntStream.range(0, 1_000).mapToObj(Measure::avro).toArray(byte[][]::new);
 
     public static void main(String[] arguments) throws Exception {
         for (var input = new Scanner(System.in); input.hasNext(); ) {
@@ -35,6 +40,7 @@ public final class Measure {
                 case "produce" -> produce(bootstrap, topic, nanos);
                 case "consume" -> consume(bootstrap, topic, nanos);
                 case "latency" -> latency(bootstrap, topic, nanos);
+                case "sample" -> Files.write(Path.of(bootstrap), record(topic, 0).value());
                 default -> throw new IllegalArgumentException(work);
             });
         }
@@ -48,6 +54,26 @@ public final class Measure {
         }
         String head = "{\"id\":\"%d\",\"items\":[%s],\"note\":\"".formatted(id, items);
         return (head + "n".repeat(VALUE_BYTES - head.length() - 2) + "\"}").getBytes(StandardCharsets.UTF_8);
+    }
+
+    /** Returns the same order in Avro. The system property `schema` has its id. */
+    private static byte[] avro(int id) {
+        var random = new Random(id);
+        var value = ByteBuffer.allocate(VALUE_BYTES).put((byte) 0).putInt(Integer.getInteger("schema"));
+        writeText(Integer.toString(id), value);
+        ByteUtils.writeVarint(10, value);
+        for (int item = 0; item < 10; item++) {
+            writeText("%016x".formatted(random.nextLong()), value);
+            ByteUtils.writeVarint(1 + random.nextInt(9), value);
+        }
+        ByteUtils.writeVarint(0, value);
+        writeText("n".repeat(value.remaining() - 2), value);
+        return value.array();
+    }
+
+    private static void writeText(String text, ByteBuffer value) {
+        ByteUtils.writeVarint(text.length(), value);
+        value.put(text.getBytes(StandardCharsets.UTF_8));
     }
 
     /** Adds TLS for the route with that name. The system property `authority` names the certificate. */
@@ -67,7 +93,7 @@ public final class Measure {
     }
 
     private static ProducerRecord<byte[], byte[]> record(String topic, int number) {
-        return new ProducerRecord<>(topic, ORDERS[number % ORDERS.length]);
+        return new ProducerRecord<>(topic, (topic.equals("avro") ? AVRO : ORDERS)[number % ORDERS.length]);
     }
 
     private static void check(Exception error) {

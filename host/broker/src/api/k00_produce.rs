@@ -24,6 +24,8 @@
 //! Not supported: transactional batches on normal topics, which the module refuses (53) because there is no
 //! transaction coordinator; current leader and node endpoints (v10).
 
+mod submissions;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -42,6 +44,7 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::tag::{self, AnswerTag, RequestTag, TagError};
 
+use self::submissions::Submissions;
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
@@ -99,14 +102,10 @@ pub(super) async fn admit(
     };
     let snapshot = host.catalogue.snapshot();
     let bytes = records_bytes(&request);
-    let mut submissions = Vec::new();
+    let mut submissions = Submissions::default();
     let prepare = |data| prepare_topic(host, access, &snapshot, common, data, &mut submissions);
     let topics = request.topic_data.into_iter().map(prepare).collect();
-    // Queued without pauses, the parts of a request wake each append thread once and share its flushes.
-    for submission in submissions {
-        // If the host is shutting down, the part's response says this.
-        let _ = host.partitions.appender(submission.id).produce(submission).await;
-    }
+    submissions.submit(host).await;
     let (host, acks) = (Arc::clone(host), common.acks);
     Box::pin(async move {
         let (reply, failed_ms) = response(&host, (address, &name), acks, topics).await;
@@ -140,7 +139,7 @@ fn prepare_topic(
     snapshot: &Snapshot,
     common: Common<'_>,
     data: TopicProduceData,
-    submissions: &mut Vec<Submission>,
+    submissions: &mut Submissions,
 ) -> TopicResponses {
     let found = if common.version >= IDS_FROM {
         snapshot
@@ -188,7 +187,7 @@ fn prepare(
     topic: &Topic,
     common: Common<'_>,
     part: PartitionProduceData,
-    submissions: &mut Vec<Submission>,
+    submissions: &mut Submissions,
 ) -> Result<Waiting, ApiError> {
     let reader = host.partitions.find_for_writing(topic, part.index)?;
     let tag = match tag::request_tag(&part) {
@@ -213,7 +212,7 @@ fn prepare(
     let entries = tag.map_or_else(Vec::new, |tag| tag.entries);
     let id = PartitionId { topic: topic.id, index: u32::try_from(part.index).unwrap_or(0) };
     let (response, answered) = oneshot::channel();
-    submissions.push(Submission { id, request, entries, batches, response, until: common.until });
+    submissions.push(topic, Submission { id, request, entries, batches, response, until: common.until });
     Ok(Waiting::Judged(answered))
 }
 
@@ -300,7 +299,7 @@ fn partition_response(index: i32, outcome: Outcome) -> PartitionProduceResponse 
             .with_base_offset(done.base_offset)
             .with_log_append_time_ms(done.log_append_time)
             .with_log_start_offset(done.start),
-        Err(Refused { error, batch, records }) => {
+        Err(Refused { error, batch, records, .. }) => {
             let (code, text) = error.fields();
             let of_record = |record: &RefusedRecord| {
                 record_error(record.offset_delta, Some(StrBytes::from_string(record.message.clone())))

@@ -8,6 +8,7 @@ use verbatim_contract::EpochEntry;
 use verbatim_contract::Request;
 use verbatim_engine::Incoming;
 use verbatim_engine::RefusedRecord;
+use verbatim_engine::registry::Awaited;
 use verbatim_protocol::tag::AnswerTag;
 
 /// A request for one partition. Its batches have been split and checksummed.
@@ -35,7 +36,11 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Creates a refusal without the position of the partition.
     pub(crate) fn refused(error: ApiError) -> Self {
-        Self { result: Err(Refused { error, batch: None, records: Vec::new() }), tag: None, failed: false }
+        Self {
+            result: Err(Refused { error, batch: None, records: Vec::new(), awaited: None }),
+            tag: None,
+            failed: false,
+        }
     }
 
     /// Returns true if the request succeeded.
@@ -64,6 +69,8 @@ pub(crate) struct Refused {
     pub(crate) batch: Option<u32>,
     /// The records of this batch that a rule has refused.
     pub(crate) records: Vec<RefusedRecord>,
+    /// The schema with which the request can be judged again.
+    pub(crate) awaited: Option<Box<Awaited>>,
 }
 
 /// A response that waits until all in-sync replicas have the data (acks=all).

@@ -294,6 +294,10 @@ impl Partition for LocalPartition {
         keys_of(module, module_keys::of(&self.0.topic.values))
     }
 
+    fn topic(&mut self) -> Option<String> {
+        Some(self.0.topic.name.clone())
+    }
+
     fn trace(&mut self, line: &str) {
         tracing::info!(topic = self.0.topic.name, partition = self.0.id.index, line, "module");
     }

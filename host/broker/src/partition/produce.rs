@@ -13,7 +13,8 @@ use std::time::Instant;
 
 use verbatim_batch::Header;
 use verbatim_contract::{EpochEntry, Policy, Reason, Refusal, Request};
-use verbatim_engine::{Call, Failure, Incoming, MAX_FAILURES, Plan, RefusedRecord};
+use verbatim_engine::registry::Awaited;
+use verbatim_engine::{Call, ENLARGED_REMEDY, Failure, Incoming, MAX_FAILURES, Plan, RefusedRecord};
 use verbatim_log::{Commit, Placed};
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::tag::AnswerTag;
@@ -27,6 +28,7 @@ use super::role::Role;
 pub(crate) use super::warned::Warned;
 use super::worker::Worker;
 use crate::catalogue::PartitionId;
+use crate::catalogue::properties::DEFAULT_MODULE;
 use crate::errors::{self, ApiError};
 use judged_by::JudgedBy;
 use judging::Denial;
@@ -98,7 +100,7 @@ impl Worker {
             batches: with_producers(&partition, batches),
         };
         let (Call { request, batches, .. }, mut partition, verdict) = self.ask_all(&topic, call, partition);
-        if !matches!(verdict, Err(Denial::Poisoned(..))) {
+        if !matches!(verdict, Err(Denial::Poisoned(..) | Denial::Awaits(_))) {
             self.counters.judged(batches.len(), since);
         }
         if let Some(reason) = partition.end_call() {
@@ -107,7 +109,8 @@ impl Worker {
             return (Outcome { failed: true, ..Outcome::refused(error) }, partition);
         }
         let outcome = match verdict {
-            Ok(plan) => self.carry_out(&mut partition, id, &request, &batches, &plan),
+            Ok(plan) => self.carry_out(&mut partition, id, &request, &batches, plan),
+            Err(Denial::Awaits(awaited)) => awaits(&partition, &request, awaited),
             Err(Denial::Refused(refusal, by, records)) => {
                 self.refused(&partition, &request, refusal, &by, records)
             }
@@ -141,9 +144,17 @@ impl Worker {
         id: PartitionId,
         request: &Request,
         batches: &[Incoming],
-        plan: &Plan,
+        mut plan: Plan,
     ) -> Outcome {
-        let too_large = too_large(partition.policy(), plan, batches, self.setup.exact_batch_bytes_max);
+        let policy = partition.policy();
+        if !policy.exact && policy.may_rewrite {
+            plan.shrink_to(bytes(policy.max_message_bytes.min(policy.segment_bytes)));
+        }
+        let (plan, cap) = (&plan, self.setup.exact_batch_bytes_max);
+        let too_large = too_large(policy, plan, batches, cap).map(|refusal| match policy.exact {
+            true => refusal,
+            false => self.enlarged(partition, refusal),
+        });
         if let Some(refusal) = too_large.or_else(|| too_many_ranges(plan)) {
             self.counters.refused(refusal.reason);
             return refused(partition, request, refusal);
@@ -159,6 +170,18 @@ impl Worker {
             }
         }
         outcome
+    }
+
+    /// Names the modules whose changes have made a producer's batch too large.
+    fn enlarged(&self, partition: &LocalPartition, refusal: Refusal) -> Refusal {
+        let topic = partition.topic();
+        let modules = topic.config.modules().filter(|name| *name != DEFAULT_MODULE).map(String::as_str);
+        let modules = Vec::from_iter(modules).join(" or ");
+        let text = format!("{}; the changes of {modules} have enlarged it: {ENLARGED_REMEDY}", refusal.text);
+        if self.setup.warned.is_first(partition, None, refusal.reason) {
+            tracing::warn!(topic = topic.name, reason = text, "refused a write");
+        }
+        Refusal { text, ..refusal }
     }
 
     /// Handles a refusal by the module. The first one of each kind is logged as a warning.
@@ -342,7 +365,14 @@ fn refused(partition: &LocalPartition, request: &Request, refusal: Refusal) -> O
     let policy = partition.policy();
     tracing::debug!(topic = partition.topic().name, partition = policy.partition, %error, "request refused");
     let tag = tag(partition, request, diverged);
-    Outcome { result: Err(Refused { error, batch: refusal.batch, records: Vec::new() }), tag, failed: false }
+    let refused = Refused { error, batch: refusal.batch, records: Vec::new(), awaited: None };
+    Outcome { result: Err(refused), tag, failed: false }
+}
+
+fn awaits(partition: &LocalPartition, request: &Request, awaited: Awaited) -> Outcome {
+    let (error, awaited) = (ApiError::storage("a schema has not been fetched yet"), Some(Box::new(awaited)));
+    let refused = Refused { error, batch: None, records: Vec::new(), awaited };
+    Outcome { result: Err(refused), tag: tag(partition, request, None), failed: false }
 }
 
 fn poisoned(

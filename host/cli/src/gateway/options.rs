@@ -64,6 +64,10 @@ pub(crate) struct GatewayOptions {
     #[arg(long, env = "VERBATIM_GATEWAY_TARGET_LOGINS", value_name = "DIR")]
     #[serde(deserialize_with = "path::one")]
     target_logins: Option<PathBuf>,
+    /// File with the login at the schema registry that rules ask, in the properties of Confluent's clients
+    #[arg(long, env = "VERBATIM_GATEWAY_REGISTRY_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    pub(super) registry_config: Option<PathBuf>,
     /// Address to serve a status page, /metrics, /healthz and /readyz on [default: none]
     #[arg(long, env = "VERBATIM_GATEWAY_METRICS_LISTEN", value_name = "HOST:PORT")]
     metrics_listen: Option<String>,
@@ -105,6 +109,7 @@ impl GatewayOptions {
             target: self.target.or(file.target),
             target_command_config: self.target_command_config.or(file.target_command_config),
             target_logins: self.target_logins.or(file.target_logins),
+            registry_config: self.registry_config.or(file.registry_config),
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
             metrics_config: self.metrics_config.or(file.metrics_config),
             control_listen: self.control_listen.or(file.control_listen),

@@ -28,6 +28,7 @@ pub(super) struct ModuleSettings {
     pub(super) files: Vec<(String, PathBuf)>,
     pub(super) data: Option<PathBuf>,
     pub(super) remote: Option<Remote>,
+    pub(super) registry_config: Option<PathBuf>,
 }
 
 /// The modules in service.
@@ -50,7 +51,7 @@ impl ModuleSettings {
         let folder =
             self.data.as_ref().filter(|_| !is_dry_run).map(|data| DataFolder::open(data, Arc::new(DiskIo)));
         let folder = folder.transpose().context("cannot use the data folder; each mirror needs its own")?;
-        let mut config = budgets.config(self.data.as_deref())?;
+        let mut config = budgets.config_with(self.data.as_deref(), self.registry_config)?;
         config.without_cache = is_dry_run;
         let mut modules = Modules::open(&config)?;
         let selects_redact = target.iter().any(|(key, value)| (key, value.trim()) == (MODULE, REDACT));

@@ -76,6 +76,10 @@ pub(crate) struct MirrorOptions {
     #[arg(long, env = "VERBATIM_MIRROR_CONTROL_TOKEN_FILE", value_name = "FILE")]
     #[serde(deserialize_with = "path::one")]
     control_token_file: Option<PathBuf>,
+    /// File with the login at the schema registry that the rules of a direct copy ask, in the properties of Confluent's clients
+    #[arg(long, env = "VERBATIM_MIRROR_REGISTRY_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    registry_config: Option<PathBuf>,
     /// Topics to copy, as regular expressions that match the whole name, separated by commas; can be repeated
     /// [required]
     #[arg(long, alias = "topic", env = "VERBATIM_MIRROR_TOPICS", value_name = "PATTERN,..")]
@@ -203,6 +207,7 @@ impl MirrorOptions {
             module: [file.module, self.module].concat(),
             data: self.data.or(file.data),
             control_listen: self.control_listen.or(file.control_listen),
+            registry_config: self.registry_config.or(file.registry_config),
             control_token_file: self.control_token_file.or(file.control_token_file),
             topics: several(self.topics, file.topics),
             exclude: several(self.exclude, file.exclude),

@@ -74,9 +74,10 @@ fn millis(text: &str) -> Result<Duration, &'static str> {
 impl Bench {
     pub(super) fn run(self, budgets: Budgets, broker: Broker<'_>, output: Output) -> anyhow::Result<()> {
         let (bytes, samples) = (super::read(&self.file)?, self.samples.read(broker)?);
-        let module = super::load(&self.file, &bytes, self.budgets.or(budgets))?;
+        let config = self.budgets.or(budgets).config_with(None, self.samples.registry_config.clone())?;
+        let module = super::load_with(&self.file, &bytes, &config)?;
         let subject = self.samples.subject(&module)?;
-        let (mut judge, mut native) = (subject.judge()?, Subject::built_in().judge()?);
+        let (mut judge, mut native) = (self.samples.judge(&subject)?, Subject::built_in().judge()?);
         // A refusal would end each request early.
         let is_stored =
             |sample: &Sample| !matches!(sample.fate(judge.as_mut()), Fate::Refused(_) | Fate::Failed(_));

@@ -11,6 +11,9 @@ use super::templates::contract;
 const WASI: (&str, &str) = ("wasi_snapshot_preview1", include_str!("wasi.wat"));
 /// The beginning of the names of a rule's exports.
 const OF_RULE: &str = "verbatim:produce/record-path@";
+/// All that a rule may import. The component keeps only what the core module uses.
+const WORLD: &str = "package verbatim:wrapped;
+    world rule { include verbatim:produce/rule@1.1.0; include verbatim:registry/imports@1.0.0; }";
 
 /// Returns the component. Adds the types of the contract to a rule whose compiler cannot include them.
 pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -39,10 +42,14 @@ pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
 }
 
 fn add_types(core: &mut Vec<u8>) -> anyhow::Result<()> {
-    let mut sources = SourceMap::default();
-    contract().for_each(|(name, text)| sources.push_str(&name, text));
-    let mut types = Resolve::default();
-    let package = types.push_group(sources.parse().map_err(|(_, error)| anyhow::anyhow!("{error}"))?)?;
-    let world = types.select_world(&[package], Some("rule"))?;
+    let (mut types, mut packages) = (Resolve::default(), Vec::new());
+    let (of_registry, of_produce): (Vec<_>, Vec<_>) =
+        contract().partition(|(name, _)| name.contains("/deps/"));
+    for files in [of_registry, of_produce, vec![("world.wit".to_owned(), WORLD)]] {
+        let mut sources = SourceMap::default();
+        files.into_iter().for_each(|(name, text)| sources.push_str(&name, text));
+        packages = vec![types.push_group(sources.parse().map_err(|(_, error)| anyhow::anyhow!("{error}"))?)?];
+    }
+    let world = types.select_world(&packages, Some("rule"))?;
     embed_component_metadata(core, &types, world, StringEncoding::UTF8)
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use verbatim_admin::connect::{Bootstrap, connect};
 use verbatim_client::cluster::{At, Cluster, Partition, Topics};
 use verbatim_client::reader::{Isolation, Position, Reader, ReaderConfig, Record, Seek};
-use verbatim_engine::{Judge, Memory, Module};
+use verbatim_engine::{Failure, Judge, Memory, Module};
 use verbatim_harness::{Fate, Sample, Subject};
 use verbatim_protocol::files::read_text_within;
 
@@ -48,6 +48,9 @@ pub(super) struct Samples {
     config: Vec<(String, String)>,
     #[command(flatten)]
     schema: SchemaFile,
+    /// File with the login at the schema registry that rules ask, in the properties of Confluent's clients
+    #[arg(long, value_name = "FILE")]
+    pub(super) registry_config: Option<PathBuf>,
 }
 
 /// A sample and its place, such as `line 3` or `orders-0 offset 17`.
@@ -105,6 +108,11 @@ impl Samples {
             subject.check_keys().map_err(|error| Usage(format!("the module refuses its keys: {error}")))?;
         }
         Ok(subject)
+    }
+
+    /// Creates a judge for the samples, which knows their topic.
+    pub(super) fn judge(&self, subject: &Subject) -> Result<Box<dyn Judge<Memory>>, Failure> {
+        subject.judge_of(self.topic.as_deref().map(str::trim))
     }
 
     /// Returns the records, or `None` if none were requested.

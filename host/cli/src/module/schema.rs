@@ -1,15 +1,17 @@
-//! The option `--schema`, which gives the bundled rule `json-schema` its key from a file.
+//! The options `--schema` and `--registry`, which give the bundled rules their keys.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
+use verbatim_net::client::RegistryUrl;
 use verbatim_protocol::files::{decode, read_text_within};
 
 use super::super::Usage;
 use super::super::terminal::print_message;
 
 const KEY: &str = "json-schema.schema";
+const REGISTRY_KEY: &str = "schema-registry.registry";
 const FILE_MIB_MAX: u32 = 1;
 /// The maximum length of the value of a topic's config in bytes.
 const VALUE_LEN_MAX: usize = 32_767;
@@ -24,11 +26,24 @@ pub(super) struct SchemaFile {
     /// File with the JSON Schema for bundled:json-schema, or - for stdin; it sets the key json-schema.schema
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
+    /// Address of the registry for bundled:schema-registry, such as http://localhost:8081; it sets the key schema-registry.registry
+    #[arg(long, value_name = "URL,..", conflicts_with = "schema")]
+    registry: Option<String>,
 }
 
 impl SchemaFile {
-    /// Returns the keys of `--config`, and that of the file if there is one.
+    /// Returns the keys of `--config`, and that of either option.
     pub(super) fn keys(&self, config: &[(String, String)]) -> Result<Vec<(String, String)>, Usage> {
+        if let Some(registry) = &self.registry {
+            if config.iter().any(|(key, _)| key == REGISTRY_KEY) {
+                return Err(Usage(format!(
+                    "--registry and --config both set {REGISTRY_KEY}: leave out one of them"
+                )));
+            }
+            RegistryUrl::parse_all(registry)
+                .map_err(|expected| Usage(format!("--registry must be {expected}")))?;
+            return Ok(config.iter().cloned().chain([(REGISTRY_KEY.to_owned(), registry.clone())]).collect());
+        }
         let Some(file) = &self.schema else { return Ok(config.to_vec()) };
         if config.iter().any(|(key, _)| key == KEY) {
             return Err(Usage(format!("--schema and --config both set {KEY}: leave out one of them")));

@@ -71,14 +71,14 @@ impl Test {
         let bytes = super::read(&self.file)?;
         let scenarios = self.scenarios()?;
         let (budgets, samples) = (self.budgets.or(budgets), self.samples.read(broker)?);
-        budgets.config(None)?;
+        let config = budgets.config_with(None, self.samples.registry_config.clone())?;
         let (mut inspection, mut verdicts) = (None, None);
-        let report = match super::load(&self.file, &bytes, budgets) {
+        let report = match super::load_with(&self.file, &bytes, &config) {
             Ok(module) => {
                 let subject = self.samples.subject(&module)?;
                 inspection = Some(module.inspect().clone());
                 if let Some(samples) = &samples {
-                    verdicts = Some(Verdicts::of(samples, subject.judge()?.as_mut()));
+                    verdicts = Some(Verdicts::of(samples, self.samples.judge(&subject)?.as_mut()));
                 }
                 self.judged(&subject, scenarios.as_ref())
             }

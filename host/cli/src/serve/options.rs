@@ -191,6 +191,10 @@ pub(crate) struct ServeOptions {
     #[arg(long, env = "VERBATIM_CONTROL_TOKEN_FILE", value_name = "FILE")]
     #[serde(deserialize_with = "path::one")]
     control_token_file: Option<PathBuf>,
+    /// File with the login at the schema registry that rules ask, in the properties of Confluent's clients
+    #[arg(long, env = "VERBATIM_REGISTRY_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    pub(super) registry_config: Option<PathBuf>,
     /// Deprecated: let other machines connect to all addresses without encryption
     #[arg(long, env = "VERBATIM_ALLOW_PLAINTEXT", hide = true)]
     pub(super) allow_plaintext: bool,
@@ -265,6 +269,7 @@ impl ServeOptions {
                 .or(file.group_offset_metadata_bytes_max),
             control_listen: self.control_listen.or(file.control_listen),
             control_token_file: self.control_token_file.or(file.control_token_file),
+            registry_config: self.registry_config.or(file.registry_config),
             allow_plaintext: self.allow_plaintext || file.allow_plaintext,
             module: file.module,
             mirror: file.mirror,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use wasmtime::component::Component;
 
@@ -13,6 +13,7 @@ use super::machine_code::MachineCode;
 use super::ticker::{Running, Ticker};
 use super::{Budgets, Compiler, Limits, LoadError};
 use crate::Digest;
+use crate::registry::Registries;
 
 /// Compiles modules. Cheap to clone; one engine serves a whole process. Its ticker thread ends when the last
 /// clone and the last module and instance created from it are dropped.
@@ -31,6 +32,7 @@ struct Shared {
     in_use: Mutex<HashMap<Digest, Weak<Component>>>,
     compiler: Option<Compiler>,
     ticker: Ticker,
+    registries: OnceLock<Arc<dyn Registries>>,
 }
 
 /// The settings of an engine.
@@ -78,8 +80,21 @@ impl Engine {
         let ticked = wasmtime.clone();
         let ticker = Ticker::start(move || ticked.increment_epoch())
             .map_err(|error| LoadError::Engine { text: format!("no ticker thread: {error}") })?;
-        let in_use = Mutex::default();
-        Ok(Self { shared: Arc::new(Shared { wasmtime, limits, budgets, cache, in_use, compiler, ticker }) })
+        let (in_use, registries) = Default::default();
+        let shared = Shared { wasmtime, limits, budgets, cache, in_use, compiler, ticker, registries };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Lets rules ask these registries, unless the engine has others already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_registries(self, registries: Arc<dyn Registries>) -> Self {
+        self.shared.registries.get_or_init(|| registries);
+        self
+    }
+
+    pub(super) fn registries(&self) -> Option<&Arc<dyn Registries>> {
+        self.shared.registries.get()
     }
 
     /// Returns how many modules were found in the cache folder, and how many had to be compiled. `None`

@@ -8,6 +8,7 @@ use verbatim_contract::{Description, Position, Replica};
 use super::rule::Rule;
 use super::sandbox::Sandbox;
 use crate::judge::of_other_kind;
+use crate::registry::Awaited;
 use crate::review::review;
 use crate::{Call, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord, may_join};
 
@@ -87,6 +88,13 @@ impl<P: Partition> Judge<P> for Instance<P> {
         match &*self.running() {
             Running::Admission(_) => None,
             Running::Rule(rule) => rule.trapped_on(),
+        }
+    }
+
+    fn awaited(&self) -> Option<Awaited> {
+        match &*self.running() {
+            Running::Admission(_) => None,
+            Running::Rule(rule) => rule.awaited().cloned(),
         }
     }
 

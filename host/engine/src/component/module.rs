@@ -6,6 +6,7 @@ use verbatim_contract::Description;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, HasSelf, Linker};
 
+use super::bindings::registry::verbatim::registry::schemas;
 use super::bindings::verbatim::produce::{config, log, trace, types};
 use super::instance::Running;
 use super::limits::{CONTRACT_VERSION, MAX_MODULE_LEN};
@@ -13,9 +14,11 @@ use super::rule::{self, Rule};
 use super::sandbox::{self, Sandbox};
 use super::state::State;
 use super::{Engine, Instance, Limits, LoadError};
+use crate::registry::{ADDRESS_KEY, Question, block_on};
 use crate::{Digest, Failure, Misconfigured, Partition};
 
 const PACKAGE: &str = "verbatim:produce/";
+const SCHEMAS: &str = "verbatim:registry/schemas@";
 const PRODUCE_PATH: &str = "produce-path";
 const RECORD_PATH: &str = "record-path";
 const MAX_NAME_LEN: usize = 128;
@@ -69,7 +72,7 @@ impl Module {
         let component = engine.component(bytes, digest)?;
         let (imports, exports) = interfaces(engine, &component);
         names_fit(&imports, &exports)?;
-        let linked = Linked::new(engine, &component)?;
+        let linked = Linked::new(engine, &component, imports.iter().any(|name| name.starts_with(SCHEMAS)))?;
         let (description, admission) = match &linked {
             Linked::Admission(linked) => (sandbox::describe(engine, linked)?, Some(linked)),
             Linked::Rule(linked) => (rule::describe(engine, linked)?, None),
@@ -150,6 +153,29 @@ impl Module {
             }
         }
     }
+
+    /// Returns true if the module is a rule that asks a schema registry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_registry(&self) -> bool {
+        matches!(&self.shared.linked, Linked::Rule(linked) if linked.has_registry)
+    }
+
+    /// Checks that the registry in these keys answers, if the module asks one. Blocks the thread.
+    #[doc(hidden)]
+    pub fn check_registry(&self, keys: &[(String, String)]) -> Result<(), String> {
+        let key = format!("{}.{ADDRESS_KEY}", self.inspect().description.name);
+        let found = keys.iter().find(|(name, _)| self.has_registry() && *name == key);
+        let Some(((_, registry), registries)) = found.zip(self.shared.engine.registries()) else {
+            return Ok(());
+        };
+        // No schema has the id 0.
+        block_on(registries.fetch(Question {
+            registry: registry.clone(),
+            since_ms: i64::MAX,
+            ..Question::default()
+        }))
+    }
 }
 
 impl std::fmt::Debug for Module {
@@ -165,7 +191,7 @@ enum Linked {
 }
 
 impl Linked {
-    fn new(engine: &Engine, component: &Component) -> Result<Self, LoadError> {
+    fn new(engine: &Engine, component: &Component, has_registry: bool) -> Result<Self, LoadError> {
         let pre = linker(engine)
             .and_then(|linker| linker.instantiate_pre(component))
             .map_err(|error| LoadError::UnknownImport { symbol: format!("{error:#}") })?;
@@ -174,7 +200,10 @@ impl Linked {
             (true, true) => Err(LoadError::Invalid {
                 text: format!("it exports both {PRODUCE_PATH} and {RECORD_PATH}: build a module for each"),
             }),
-            (true, false) => Ok(Self::Rule(Arc::new(rule::Linked::new(pre)?))),
+            (true, false) => Ok(Self::Rule(Arc::new(rule::Linked::new(pre, has_registry)?))),
+            (false, true) if has_registry => {
+                Err(LoadError::Invalid { text: "it imports schemas, which only rules may do".to_owned() })
+            }
             (false, _) => Ok(Self::Admission(Arc::new(sandbox::Linked::new(pre, has)?))),
         }
     }
@@ -184,6 +213,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
     let mut linker = Linker::new(engine.wasmtime());
     config::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
     log::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
+    schemas::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
     trace::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
     types::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
     Ok(linker)
@@ -230,7 +260,7 @@ fn names_fit(imports: &[String], exports: &[String]) -> Result<(), LoadError> {
             return Err(LoadError::ContractVersion { found: name.clone() });
         }
     }
-    match imports.iter().find(|name| !name.starts_with(PACKAGE)) {
+    match imports.iter().find(|name| !name.starts_with(PACKAGE) && !name.starts_with(SCHEMAS)) {
         Some(foreign) => Err(LoadError::UnknownImport { symbol: foreign.clone() }),
         None => Ok(()),
     }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use verbatim_contract::{Reason, Refusal};
 
 use super::Engine;
+use super::lookups::Lookups;
+use crate::registry::{ADDRESS_KEY, Awaited, Question};
 use crate::review::{RefusedRecord, plan_of};
 use crate::stage::TraceBudget;
 use crate::{Call, Denied, Failure, Judged, Misconfigured, Partition, Placed};
+use batch::STORAGE_ERROR;
 use live::Live;
 pub(super) use live::{Linked, describe};
-
-/// Kafka's retriable error code for a partition that cannot store data at the moment.
-const STORAGE_ERROR: u16 = 56;
 
 /// A topic's keys for a rule, without the rule's name.
 type Keys = Vec<(String, String)>;
@@ -32,6 +32,7 @@ pub(super) struct Rule {
     memory_bytes: usize,
     refused: Vec<RefusedRecord>,
     trapped_on: Option<i32>,
+    awaited: Option<Awaited>,
 }
 
 impl Rule {
@@ -47,6 +48,7 @@ impl Rule {
             trace: TraceBudget::default(),
             refused: Vec::new(),
             trapped_on: None,
+            awaited: None,
         })
     }
 
@@ -65,6 +67,11 @@ impl Rule {
         self.trapped_on
     }
 
+    /// Returns the answer for lack of which the last call was refused.
+    pub(super) fn awaited(&self) -> Option<&Awaited> {
+        self.awaited.as_ref()
+    }
+
     pub(super) fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
         check_configuration(&self.engine, &self.linked, &self.name, keys)
     }
@@ -76,7 +83,7 @@ impl Rule {
         mut partition: Box<dyn Partition>,
     ) -> Judged<Box<dyn Partition>> {
         self.refused.clear();
-        self.trapped_on = None;
+        (self.trapped_on, self.awaited) = (None, None);
         let live = self.live.take().map_or_else(|| Live::new(&self.engine, &self.linked), Ok);
         let mut live = match live {
             Ok(live) => live,
@@ -100,20 +107,29 @@ impl Rule {
         call: &Call,
         partition: &mut dyn Partition,
     ) -> Result<Vec<Placed>, Denied> {
-        let keys = without(&self.name, &partition.keys(&self.name));
+        // The records may be valid, so that the producer should keep them.
+        let misconfigured = |text: String| {
+            let text = format!("the rule refuses the topic's keys: {text}");
+            Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text))
+        };
+        let mut keys = without(&self.name, &partition.keys(&self.name));
+        let registry = take_address(&self.linked, &self.name, &mut keys).map_err(misconfigured)?;
         let _running = live.begin(&self.engine, call.record_count());
-        if self.configured.as_ref() != Some(&keys) {
+        if registry.is_some() || self.configured.as_ref() != Some(&keys) {
             self.configured = None;
-            live.configure(&keys)?.map_err(|text| {
-                // The records may be valid, so that the producer should keep them.
-                let text = format!("the rule refuses the topic's keys: {text}");
-                Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text))
-            })?;
+            live.configure(&keys)?.map_err(misconfigured)?;
             self.configured = Some(keys);
         }
+        live.offer(registry.map(|registry| {
+            let (topic, since_ms) = (partition.topic(), call.request.now_ms);
+            let registries = self.engine.registries().filter(|_| topic.is_some()).cloned();
+            let topic = topic.unwrap_or_default();
+            Lookups::new(registries, Question { registry, topic, since_ms, ..Question::default() })
+        }));
         let mut review = batch::Review::new(live, call, partition, &mut self.refused);
         let appends = (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect();
-        self.trapped_on = review.trapped_on;
+        (self.trapped_on, self.awaited) = (review.trapped_on, review.awaited);
+        live.offer(None);
         appends
     }
 }
@@ -125,9 +141,26 @@ pub(super) fn check_configuration(
     name: &str,
     keys: &[(String, String)],
 ) -> Result<(), Misconfigured> {
+    let mut keys = without(name, keys);
+    let registry = take_address(linked, name, &mut keys).map_err(Misconfigured::Refused)?;
+    if let Some((registry, registries)) = registry.zip(engine.registries()) {
+        let invalid = |expected| Misconfigured::Refused(format!("{name}.{ADDRESS_KEY} must be {expected}"));
+        registries.check(&registry).map_err(invalid)?;
+    }
     let mut live = Live::new(engine, linked).map_err(Failure::from)?;
     let _running = live.begin(engine, 0);
-    live.configure(&without(name, keys))?.map_err(Misconfigured::Refused)
+    live.configure(&keys)?.map_err(Misconfigured::Refused)
+}
+
+/// Takes the address of the registry out of the keys, if the rule asks one.
+fn take_address(linked: &Linked, name: &str, keys: &mut Keys) -> Result<Option<String>, String> {
+    if !linked.has_registry {
+        return Ok(None);
+    }
+    let place = keys.iter().position(|(key, _)| key == ADDRESS_KEY).ok_or_else(|| {
+        format!("the address of the schema registry is missing: give it with --registry URL, or in the key {name}.{ADDRESS_KEY}")
+    })?;
+    Ok(Some(keys.remove(place).1))
 }
 
 /// Returns the keys that begin with a rule's name and a dot, sorted and without these.

@@ -3,10 +3,12 @@
 use verbatim_contract::Callbacks as _;
 use wasmtime::{StoreContextMut, UpdateDeadline};
 
+use super::bindings::registry::verbatim::registry::schemas::{self, Missing};
 use super::bindings::verbatim::produce::{config, log, trace, types};
 use super::convert;
 use super::deadline::{Deadline, Pause};
 use super::limits::Limiter;
+use super::lookups::Lookups;
 use crate::stage::{HandedOver, MAX_TRACE_LEN, MAX_TRACE_LINES, Stage, cut_text};
 
 /// A store's data. It contains the stage, and thus the partition, only during a call of `produce`.
@@ -23,6 +25,8 @@ pub(super) struct State {
     pub(super) last_line: String,
     /// The lines that were logged without a stage, as those of a rule are.
     pub(super) lines: Vec<String>,
+    /// Present while a rule that imports `schemas` judges records.
+    pub(super) lookups: Option<Lookups>,
 }
 
 impl State {
@@ -47,9 +51,36 @@ impl State {
     pub(super) fn stage(&mut self) -> wasmtime::Result<&mut Stage> {
         self.stage.as_mut().ok_or_else(|| wasmtime::format_err!("the log is available only during `produce`"))
     }
+
+    fn lookups(&mut self) -> wasmtime::Result<&mut Lookups> {
+        self.lookups
+            .as_mut()
+            .ok_or_else(|| wasmtime::format_err!("schemas are available only during `judge`"))
+    }
 }
 
 impl types::Host for State {}
+
+impl schemas::Host for State {
+    fn topic(&mut self) -> wasmtime::Result<String> {
+        Ok(self.lookups()?.topic())
+    }
+
+    fn fingerprint(&mut self, id: u32) -> wasmtime::Result<Result<u64, Missing>> {
+        Ok(self.lookups()?.fingerprint(id))
+    }
+
+    fn get(&mut self, id: u32) -> wasmtime::Result<Result<schemas::Schema, Missing>> {
+        Ok(self.lookups()?.get(id).map(|(schema, new_bytes)| {
+            self.handed_over.add_schema(new_bytes);
+            schema
+        }))
+    }
+
+    fn has_subject(&mut self, id: u32, subject: String) -> wasmtime::Result<Result<bool, Missing>> {
+        Ok(self.lookups()?.has_subject(id, subject))
+    }
+}
 
 impl config::Host for State {
     fn get(&mut self, key: String) -> wasmtime::Result<Option<String>> {

@@ -68,6 +68,7 @@ pub(super) fn instantiate(
         handed_over: HandedOver::default(),
         last_line: String::new(),
         lines: Vec::new(),
+        lookups: None,
     };
     let mut store = Store::new(engine.wasmtime(), state);
     store.limiter(|state| &mut state.limiter);

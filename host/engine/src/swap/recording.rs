@@ -39,6 +39,7 @@ pub struct CallRecording {
     replicas: Option<Vec<Replica>>,
     config: HashMap<String, Option<String>>,
     keys: HashMap<String, Vec<(String, String)>>,
+    topic: Option<String>,
     records: HashMap<u32, Reading>,
     hidden_bytes: HashMap<u32, bool>,
     /// The results of compressing records, by codec and digest of the records.
@@ -209,6 +210,12 @@ impl<P: Partition> Partition for Recorded<P> {
         answer
     }
 
+    fn topic(&mut self) -> Option<String> {
+        let answer = self.inner.topic();
+        self.note(|recording| recording.topic.clone_from(&answer));
+        answer
+    }
+
     fn trace(&mut self, line: &str) {
         if !matches!(self.mode, Mode::Muted) {
             self.inner.trace(line);
@@ -355,6 +362,11 @@ impl Partition for Replay {
     fn keys(&mut self, module: &str) -> Vec<(String, String)> {
         let found = self.recording.keys.get(module).cloned();
         self.known(found, Vec::new())
+    }
+
+    fn topic(&mut self) -> Option<String> {
+        let found = self.recording.topic.clone();
+        self.known(found.map(Some), None)
     }
 
     fn trace(&mut self, _line: &str) {}

@@ -284,7 +284,7 @@ impl Work {
     fn judge(&mut self, case: Case) {
         let Case { call, recording, live, .. } = case;
         let judged = self.judge.answer(call, Replay::new(recording));
-        let outcome = if judged.partition.is_inconclusive() {
+        let outcome = if judged.partition.is_inconclusive() || crate::Judge::awaited(&self.judge).is_some() {
             Outcome::Inconclusive
         } else {
             if let Err(Denied::Failed(failure)) = &judged.verdict {

@@ -11,6 +11,7 @@ use super::shadow::Tap;
 use super::slot::Service;
 use super::{Event, Generation, Recorded, Slot, Stamp, Witness};
 use crate::judge::of_other_kind;
+use crate::registry::Awaited;
 use crate::review::review;
 use crate::{
     Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord,
@@ -69,7 +70,9 @@ impl<P: Partition> SlotJudge<P> {
         let partition = if wanted { Recorded::recording(partition) } else { Recorded::plain(partition) };
         let Judged { call, partition, verdict } = self.serving.judge(call, partition);
         let (partition, recording) = partition.into_parts();
-        if let (Some(tap), Some(recording)) = (tap, recording) {
+        if let (Some(tap), Some(recording)) = (tap, recording)
+            && self.awaited().is_none()
+        {
             tap.offer(&call, *recording, &verdict);
         }
         let (call, partition) = match &verdict {
@@ -146,6 +149,10 @@ impl<P: Partition> Judge<P> for SlotJudge<P> {
         self.serving.instance.as_ref().and_then(Judge::trapped_on).filter(|_| !self.may_be_replaced)
     }
 
+    fn awaited(&self) -> Option<Awaited> {
+        self.serving.instance.as_ref().and_then(Judge::awaited)
+    }
+
     fn may_join(
         &mut self,
         replica: &Replica,
@@ -203,11 +210,15 @@ impl<P: Partition> Serving<P> {
         let since = timed.then(Instant::now);
         let judged = instance.answer(call, partition);
         let memory_bytes = instance.memory_bytes();
+        // The call will be repeated.
+        let is_open = judged.verdict.is_err() && instance.awaited().is_some();
         if let Some(since) = since {
             self.tally.took(since.elapsed());
         }
         self.tally.memory(memory_bytes);
-        self.tally.judged(&judged.verdict);
+        if !is_open {
+            self.tally.judged(&judged.verdict);
+        }
         judged
     }
 

@@ -346,6 +346,7 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         withheld: None,
         written: Default::default(),
         sequences: Default::default(),
+        enlarged: Default::default(),
         era,
         pass,
         unanswered: None,

@@ -241,6 +241,7 @@ impl<'a> Responder<'a> {
     fn edit(&mut self, request: &Forwarded<'a>, frame: Bytes, is_late: bool) -> Result<Bytes, Closed> {
         match ApiKey::from_number(request.key) {
             _ if request.is_judged() => edited::<ProduceRequest>(request, frame, |response| {
+                request.enlarged.explain(self.shared, &request.era, response);
                 request.refused.iter().for_each(|(refused, _)| refused.restore(response));
                 self.turns.apply(&request.sequences, response);
             }),

@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use verbatim_client::cluster::Partition;
-use verbatim_modules::forwarded::{Admission, Refusal, Write};
+use verbatim_engine::registry::Awaited;
+use verbatim_modules::forwarded::{Admission, Changed, Refusal, Write};
 use verbatim_protocol::ErrorCode;
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::ProduceRequest;
 
+use super::enlarged::{Enlarged, Growth};
 use super::refused::{Answer, Refused};
 use super::sequences::Sequences;
 use crate::rules::Rules;
@@ -21,6 +24,7 @@ pub(crate) struct Judged {
     pub(crate) request: ProduceRequest,
     pub(crate) refused: Refused,
     pub(crate) sequences: Sequences,
+    pub(crate) enlarged: Enlarged,
     pub(super) accepted: usize,
     pub(super) changed: usize,
     /// The module of each batch that one has refused.
@@ -31,6 +35,10 @@ pub(crate) struct Judged {
     next: (usize, usize),
     /// The bytes that further changed batches may have.
     room: usize,
+    arrival: (Instant, i64),
+    /// The schema that the next batch needs, and the reason why the last wait for it has failed.
+    awaited: Option<Box<Awaited>>,
+    unfetched: Option<String>,
 }
 
 impl Judged {
@@ -51,6 +59,10 @@ impl Judged {
             rules,
             next: (0, 0),
             room: GROWTH_MAX.1,
+            enlarged: Enlarged::default(),
+            arrival: (Instant::now(), now_ms()),
+            awaited: None,
+            unfetched: None,
         }
     }
 
@@ -66,11 +78,19 @@ impl Judged {
         let begun = Instant::now();
         while !self.is_complete() && begun.elapsed() < TURN {
             self.next = match self.judge_next(admission) {
+                Some(()) if self.awaited.is_some() => break,
                 Some(()) => (self.next.0, self.next.1 + 1),
                 None => (self.next.0 + 1, 0),
             };
         }
         self
+    }
+
+    /// Waits for the schema that has ended the last turn, if any. Only this connection waits, and no thread.
+    pub(super) async fn wait_for_schema(&mut self) {
+        if let Some(awaited) = self.awaited.take() {
+            self.unfetched = awaited.wait(self.arrival.0).await.err();
+        }
     }
 
     /// Returns `None` if the topic has nothing more to judge.
@@ -81,30 +101,31 @@ impl Judged {
         if self.refused.batches.get(&data.index).is_some_and(|batch| batch.topic == topic.name) {
             return Some(());
         }
+        let partition = Partition { topic: topic.name.to_string(), index: data.index };
+        let records = data.records.clone().unwrap_or_default();
+        let (received_len, unfetched) = (records.len(), self.unfetched.take());
         let verdict = rules.selection.clone().and_then(|selection| {
-            let partition = Partition { topic: topic.name.to_string(), index: data.index };
-            let records = data.records.clone().unwrap_or_default();
-            let room = self.room.saturating_add(records.len().saturating_mul(GROWTH_MAX.0));
-            let changed = admission.judge(&Write {
-                selection,
-                partition,
-                records,
-                acks: self.request.acks,
-                api_version: self.api_version,
-            })?;
-            let too_large = || {
-                Refusal::new(
-                    ErrorCode::MessageTooLarge,
-                    "the changes of the modules make the request too large",
-                )
-            };
-            self.room =
-                room.checked_sub(changed.as_ref().map_or(0, |batch| batch.len())).ok_or_else(too_large)?;
+            let (acks, api_version, arrival_ms) = (self.request.acks, self.api_version, self.arrival.1);
+            let write =
+                Write { selection, partition: partition.clone(), records, acks, api_version, arrival_ms };
+            let changed = admission.judge(&write)?;
+            let room = self.room.saturating_add(received_len.saturating_mul(GROWTH_MAX.0));
+            self.room = changed.as_ref().map_or(Ok(room), |changed| room_after(changed, room))?;
             Ok(changed)
+        });
+        let verdict = verdict.map_err(|refusal| match unfetched.filter(|_| refusal.awaited.is_some()) {
+            Some(text) => Refusal { module: refusal.module, ..Refusal::retriable(text) },
+            None => refusal,
         });
         match verdict {
             Ok(None) => self.accepted += 1,
-            Ok(changed) => (data.records, self.changed) = (changed, self.changed + 1),
+            Ok(Some(Changed { batch, enlarged_by: modules })) => {
+                if batch.len() > received_len {
+                    self.enlarged.0.insert(partition, Growth { modules, received_len, len: batch.len() });
+                }
+                (data.records, self.changed) = (Some(batch), self.changed + 1);
+            }
+            Err(Refusal { awaited: Some(awaited), .. }) => self.awaited = Some(awaited),
             Err(mut refusal) => {
                 self.refused_by.extend(refusal.module.take());
                 rules.log(&topic.name, &refusal);
@@ -113,4 +134,14 @@ impl Judged {
         }
         Some(())
     }
+}
+
+fn room_after(Changed { batch, enlarged_by }: &Changed, room: usize) -> Result<usize, Refusal> {
+    room.checked_sub(batch.len()).ok_or_else(|| {
+        let text = format!(
+            "the changes of {enlarged_by} make the request more than {} times as large: lower the producer's batch.size and max.request.size",
+            GROWTH_MAX.0
+        );
+        Refusal::new(ErrorCode::MessageTooLarge, text)
+    })
 }

@@ -12,7 +12,7 @@ use verbatim_switch::{Era, Pass};
 
 use crate::detours::Detour;
 use crate::ends::BatchLengths;
-use crate::produce::{Refused, Sequences};
+use crate::produce::{Enlarged, Refused, Sequences};
 
 pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
 /// While any of them exists, the connection to the broker outlives that of the client.
@@ -49,6 +49,7 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) withheld: Option<Box<Response>>,
     pub(crate) written: BatchLengths,
     pub(crate) sequences: Sequences,
+    pub(crate) enlarged: Enlarged,
     pub(crate) era: Arc<Era>,
     pub(crate) pass: Option<Pass>,
     pub(crate) unanswered: Option<Unanswered>,
@@ -61,6 +62,6 @@ pub(crate) struct Forwarded<'a> {
 impl Forwarded<'_> {
     /// Returns true if verdicts depend on the response, or belong into it.
     pub(crate) fn is_judged(&self) -> bool {
-        self.refused.is_some() || !self.sequences.is_empty()
+        self.refused.is_some() || !self.sequences.is_empty() || !self.enlarged.is_empty()
     }
 }

@@ -6,7 +6,6 @@ use verbatim_engine::contract::{Framing, Policy, Position, Request};
 use verbatim_engine::{Call, Incoming, MAX_BATCHES, Plan};
 use verbatim_mirror::direct::{Refusal, Remote};
 use verbatim_protocol::ApiKey;
-use verbatim_protocol::clock::now_ms;
 
 use crate::remote::Rules;
 
@@ -24,11 +23,12 @@ pub(super) struct Piece {
     judged_len: usize,
     /// The leader epoch that the last batch was shown with.
     epoch: i32,
+    arrival_ms: i64,
 }
 
 impl Piece {
-    pub(super) fn new(fetched: Bytes) -> Self {
-        Self { fetched, stored: None, judged_len: 0, epoch: 0 }
+    pub(super) fn new(fetched: Bytes, arrival_ms: i64) -> Self {
+        Self { fetched, stored: None, judged_len: 0, epoch: 0, arrival_ms }
     }
 
     /// Has all batches judged, and returns those to store. Copies nothing if none is changed.
@@ -44,7 +44,7 @@ impl Piece {
             let first =
                 batches.first().ok_or_else(|| Refusal::Final("a fetched batch is cut off".to_owned()))?;
             end = end.min(first.facts.header.base_offset).max(0);
-            let (call, plan) = judge(call(rules, remote, (end, self.epoch), batches))?;
+            let (call, plan) = judge(call(rules, remote, (end, self.epoch), batches, self.arrival_ms))?;
             self.collect(&call, &plan);
             end = plan.end();
         }
@@ -91,7 +91,13 @@ impl Piece {
 }
 
 /// Creates the call for batches at or above this end, whose last one has this leader epoch.
-fn call(rules: &Rules, remote: &Remote, (end, epoch): (i64, i32), batches: Vec<Incoming>) -> Call {
+fn call(
+    rules: &Rules,
+    remote: &Remote,
+    (end, epoch): (i64, i32),
+    batches: Vec<Incoming>,
+    now_ms: i64,
+) -> Call {
     let policy = Policy {
         compacted: remote.is_compacted,
         ..rules.policy(remote.copy_id.as_u64_pair(), remote.partition.index)
@@ -108,7 +114,7 @@ fn call(rules: &Rules, remote: &Remote, (end, epoch): (i64, i32), batches: Vec<I
     };
     let batches_end = batches.last().and_then(|last| last.facts.header.next_offset()).unwrap_or(end);
     let request = Request {
-        now_ms: now_ms(),
+        now_ms,
         acks: -1,
         api_version: ApiKey::Produce.api().max,
         transactional: false,

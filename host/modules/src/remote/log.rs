@@ -92,6 +92,10 @@ impl Partition for RemoteLog {
         keys_of(module, self.rules.properties.iter().filter(|(name, _)| self.rules.key(name).is_some()))
     }
 
+    fn topic(&mut self) -> Option<String> {
+        Some(self.partition.topic.clone())
+    }
+
     fn trace(&mut self, line: &str) {
         tracing::info!(topic = self.partition.topic, partition = self.partition.index, line, "module");
     }

@@ -1,4 +1,4 @@
-//! Requests to servers that issue tokens or credentials.
+//! Requests to servers that issue tokens or credentials, and to schema registries.
 
 use std::time::Duration;
 
@@ -25,7 +25,17 @@ pub(crate) async fn ask(
     tls: Option<&Tls>,
     patience: Duration,
 ) -> Result<(StatusCode, Bytes), Failure> {
-    let asked = timeout(patience, connect_and_ask(request, tls)).await;
+    ask_within(request, tls, patience, RESPONSE_BYTES_MAX).await
+}
+
+/// Works like [`ask`] with another limit for the size of the response.
+pub(super) async fn ask_within(
+    request: Request<String>,
+    tls: Option<&Tls>,
+    patience: Duration,
+    bytes_max: usize,
+) -> Result<(StatusCode, Bytes), Failure> {
+    let asked = timeout(patience, connect_and_ask(request, tls, bytes_max)).await;
     asked.unwrap_or_else(|_| Err(Failure::temporary(format!("no response within {patience:?}"))))
 }
 
@@ -38,6 +48,7 @@ pub(super) fn address(uri: &Uri) -> Option<String> {
 async fn connect_and_ask(
     mut request: Request<String>,
     tls: Option<&Tls>,
+    bytes_max: usize,
 ) -> Result<(StatusCode, Bytes), Failure> {
     let uri = request.uri().clone();
     let address = address(&uri).ok_or_else(|| "its address has no host".to_owned())?;
@@ -48,13 +59,13 @@ async fn connect_and_ask(
     *request.uri_mut() = path.parse().map_err(|_| "its path is malformed".to_owned())?;
     let stream = TcpStream::connect(&address).await.map_err(Failure::temporary)?;
     match (uri.scheme_str() == Some("https"), tls) {
-        (false, _) => exchange(request, stream).await,
+        (false, _) => exchange(request, stream, bytes_max).await,
         (true, Some(tls)) => {
             let stream = tls
                 .handshake(&address, stream)
                 .await
                 .map_err(|error| Failure::new(&error, !matches!(error, ClientError::Denied { .. })));
-            exchange(request, stream?).await
+            exchange(request, stream?, bytes_max).await
         }
         (true, None) => Err("https:// is not supported here".into()),
     }
@@ -63,6 +74,7 @@ async fn connect_and_ask(
 async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     request: Request<String>,
     stream: S,
+    bytes_max: usize,
 ) -> Result<(StatusCode, Bytes), Failure> {
     let text = |error: hyper::Error| Failure::new(&error, !error.is_parse());
     let (mut sender, connection) =
@@ -71,7 +83,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let response =
         sender.send_request(request.map(|body| Full::new(Bytes::from(body)))).await.map_err(text)?;
     let status = response.status();
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+    let body = Limited::new(response.into_body(), bytes_max).collect().await;
     connection.abort();
     Ok((status, body.map_err(Failure::temporary)?.to_bytes()))
 }

@@ -1,6 +1,7 @@
 //! Lets a topic's module judge a request, and then each of its rules.
 
 use verbatim_contract::Refusal;
+use verbatim_engine::registry::Awaited;
 use verbatim_engine::{
     Call, Denied, Failure, Judged, Partition as _, Plan, Poison, PoisonKey, RefusedRecord, Stamp,
 };
@@ -14,6 +15,8 @@ use crate::partition::{LocalPartition, Worker};
 /// The reason why a request has no plan.
 pub(super) enum Denial {
     Refused(Refusal, JudgedBy, Vec<RefusedRecord>),
+    /// A rule lacks a schema.
+    Awaits(Awaited),
     Failed(Failure, Option<JudgedBy>),
     /// A rule has trapped on the record with this offset delta.
     Trapped(Failure, JudgedBy, i32),
@@ -111,7 +114,10 @@ impl Worker {
                 Some(error) => Err(Denial::UnsupportedKeys(error)),
                 None => Ok(plan),
             },
-            Err(Denied::Refused(refusal)) => Err(Denial::Refused(refusal, by(), judge.refused_records())),
+            Err(Denied::Refused(refusal)) => Err(match judge.awaited() {
+                Some(awaited) => Denial::Awaits(awaited),
+                None => Denial::Refused(refusal, by(), judge.refused_records()),
+            }),
             Err(Denied::Failed(failure)) => {
                 // A mirror cannot skip a batch, so that it gains nothing from an early end of its retries.
                 let may_be_final = !call.policy.exact && matches!(failure, Failure::Trap { .. });

@@ -16,6 +16,7 @@ impl MirrorOptions {
             ("data", self.data.is_some()),
             ("control-listen", self.control_listen.is_some()),
             ("control-token-file", self.control_token_file.is_some()),
+            ("registry-config", self.registry_config.is_some()),
         ];
         if let Some((name, _)) = given.iter().find(|(_, is_given)| *is_given && !self.direct) {
             return Err(Usage(format!(
@@ -29,7 +30,8 @@ impl MirrorOptions {
                 "{place}: --control-listen requires --data, where swapped modules are stored"
             )));
         }
-        Ok(ModuleSettings { files: self.module.concat(), data: self.data.clone(), remote })
+        let (data, registry_config) = (self.data.clone(), self.registry_config.clone());
+        Ok(ModuleSettings { files: self.module.concat(), data, remote, registry_config })
     }
 }
 

@@ -4,16 +4,21 @@ use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, Codec, HEADER_LEN, Header, NewRecord, Record, Records, TimestampType};
 use verbatim_contract::{Reason, Refusal, Unreadable};
 
-use super::super::bindings::rule::exports::verbatim::produce::record_path::{self, Verdict};
+use super::super::bindings::rule::exports::verbatim::produce::record_path::{
+    HeaderParam, RecordParam, RecordResult, Verdict,
+};
 use super::super::store::bounded;
 use super::live::Live;
 use crate::hidden::{POLICY_VIOLATION, may_not_compress};
+use crate::registry::Awaited;
 use crate::review::{MAX_REFUSED_RECORDS, RefusedRecord};
 use crate::rewrite::{MAX_REWRITTEN_LEN, NotRewritten, Rewritten, sealed, too_large};
 use crate::{Call, Denied, Failure, Incoming, MAX_PIECE_LEN, Partition, Placed};
 
 /// Kafka's error code for a record that a broker does not accept.
 const INVALID_RECORD: u16 = 87;
+/// Kafka's retriable error code for a partition that cannot store data at the moment.
+pub(super) const STORAGE_ERROR: u16 = 56;
 
 /// The review of one request by one rule.
 pub(super) struct Review<'a> {
@@ -25,6 +30,7 @@ pub(super) struct Review<'a> {
     room: usize,
     /// The offset delta of the record on which the rule has trapped.
     pub(super) trapped_on: Option<i32>,
+    pub(super) awaited: Option<Awaited>,
 }
 
 /// The effect of a verdict.
@@ -44,7 +50,7 @@ impl<'a> Review<'a> {
     ) -> Self {
         let received = usize::try_from(call.len_bytes()).unwrap_or(usize::MAX);
         let room = received.saturating_mul(2).saturating_add(MAX_REWRITTEN_LEN);
-        Self { live, call, partition, refused, room, trapped_on: None }
+        Self { live, call, partition, refused, room, trapped_on: None, awaited: None }
     }
 
     /// Returns the batch to store.
@@ -85,7 +91,16 @@ impl<'a> Review<'a> {
             let Some(record) = records.next() else { break };
             let record = record.map_err(|error| malformed(index, &error))?;
             let bytes = before.get(..before.len().saturating_sub(records.rest().len())).unwrap_or_default();
-            let verdict = self.live.judge(&shown(&record), timestamp(header, &record), bytes.len());
+            let verdict = self.ask(&record, timestamp(header, &record), bytes.len());
+            if let Some(awaited) = self.live.take_awaited().filter(|_| verdict.is_ok()) {
+                // The batch is lost anyway if an earlier record is invalid.
+                if code.is_some() {
+                    break;
+                }
+                let text = format!("the schema with id {} has not been fetched yet", awaited.question.id);
+                self.awaited = Some(awaited);
+                return Err(Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text)));
+            }
             if matches!(verdict, Err(Failure::Trap { .. })) {
                 self.trapped_on = Some(record.offset_delta);
             }
@@ -112,6 +127,16 @@ impl<'a> Review<'a> {
             Some(code) => Err(Denied::Refused(self.refusal(code, header).of_batch(index))),
             None => Ok(changed),
         }
+    }
+
+    fn ask(&mut self, record: &Record<'_>, timestamp: i64, len: usize) -> Result<Verdict, Failure> {
+        let headers = Vec::from_iter(record.headers.map(|one| (String::from_utf8_lossy(one.key), one.value)));
+        let headers = Vec::from_iter(headers.iter().map(|(key, value)| HeaderParam { key, value: *value }));
+        self.live.judge(
+            RecordParam { key: record.key, value: record.value, headers: &headers },
+            timestamp,
+            len,
+        )
     }
 
     fn effect(&self, verdict: Verdict, record: &Record<'_>, bytes: &[u8]) -> Effect {
@@ -198,17 +223,8 @@ fn timestamp(header: &Header, record: &Record<'_>) -> i64 {
     }
 }
 
-fn shown(record: &Record<'_>) -> record_path::Record {
-    let headers = record.headers.map(|header| record_path::Header {
-        key: String::from_utf8_lossy(header.key).into_owned(),
-        value: header.value.map(<[u8]>::to_vec),
-    });
-    let [key, value] = [record.key, record.value].map(|bytes| bytes.map(<[u8]>::to_vec));
-    record_path::Record { key, value, headers: headers.collect() }
-}
-
 /// Encodes a changed record with the offset, timestamp and attributes of the original one.
-fn encoded(original: &Record<'_>, new: &record_path::Record) -> Option<Vec<u8>> {
+fn encoded(original: &Record<'_>, new: &RecordResult) -> Option<Vec<u8>> {
     let record = NewRecord {
         key: new.key.as_deref(),
         value: new.value.as_deref(),

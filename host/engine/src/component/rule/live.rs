@@ -4,26 +4,29 @@ use verbatim_contract::Description;
 use wasmtime::Store;
 use wasmtime::component::InstancePre;
 
-use super::super::bindings::rule::exports::verbatim::produce::record_path::{self, Record, Verdict};
+use super::super::bindings::rule::exports::verbatim::produce::record_path::{self, RecordParam, Verdict};
 use super::super::deadline::Pause;
+use super::super::lookups::Lookups;
 use super::super::state::State;
 use super::super::store::{self, Handed, NotStarted, bounded, failure};
 use super::super::ticker::Running;
 use super::super::{Engine, LoadError};
 use crate::Failure;
+use crate::registry::Awaited;
 use crate::rewrite::MAX_REWRITTEN_LEN;
 
 /// A rule with the host's functions linked in.
 pub(in super::super) struct Linked {
     pre: InstancePre<State>,
     record_path: record_path::GuestIndices,
+    pub(in super::super) has_registry: bool,
 }
 
 impl Linked {
-    pub(in super::super) fn new(pre: InstancePre<State>) -> Result<Self, LoadError> {
+    pub(in super::super) fn new(pre: InstancePre<State>, has_registry: bool) -> Result<Self, LoadError> {
         let record_path = record_path::GuestIndices::new(&pre)
             .map_err(|error| LoadError::MissingExport { symbol: format!("{error:#}") })?;
-        Ok(Self { pre, record_path })
+        Ok(Self { pre, record_path, has_registry })
     }
 }
 
@@ -62,16 +65,32 @@ impl Live {
     pub(super) fn configure(&mut self, keys: &[(String, String)]) -> Result<Result<(), String>, Failure> {
         let lens = keys.iter().map(|(key, value)| key.len().saturating_add(value.len()));
         self.store.data_mut().handed_over.add_settings(lens.fold(0, usize::saturating_add));
-        let answer = self.record_path.call_configure(&mut self.store, keys);
+        let keys = Vec::from_iter(keys.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let answer = self.record_path.call_configure(&mut self.store, &keys);
         answer.map(|answer| answer.map_err(bounded)).map_err(|error| self.failure(&error))
     }
 
     /// Asks for the verdict on a record that has `len` bytes in its batch.
-    pub(super) fn judge(&mut self, record: &Record, timestamp: i64, len: usize) -> Result<Verdict, Failure> {
+    pub(super) fn judge(
+        &mut self,
+        record: RecordParam<'_>,
+        timestamp: i64,
+        len: usize,
+    ) -> Result<Verdict, Failure> {
         let state = self.store.data_mut();
         state.handed_over.add_records(len);
         state.last_line.clear();
         self.record_path.call_judge(&mut self.store, record, timestamp).map_err(|error| self.failure(&error))
+    }
+
+    /// Offers a registry for the records that follow, or none.
+    pub(super) fn offer(&mut self, lookups: Option<Lookups>) {
+        self.store.data_mut().lookups = lookups;
+    }
+
+    /// Returns the answer that the rule has lacked for the last record.
+    pub(super) fn take_awaited(&mut self) -> Option<Awaited> {
+        self.store.data_mut().lookups.as_mut()?.awaited.take()
     }
 
     /// Does work of the host without charging it to the rule.

@@ -50,6 +50,7 @@ impl<'a> Forwarder<'a> {
             .map_err(Closed::because)?;
         self.gaps.withhold(&mut judged);
         sent.sequences = std::mem::take(&mut judged.sequences);
+        sent.enlarged = std::mem::take(&mut judged.enlarged);
         // A cut-over must know that the broker has the records.
         let asks = is_unwanted && shared.translates(&era);
         if !judged.is_changed() && era.number == 0 && !asks {

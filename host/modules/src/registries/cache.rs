@@ -1,0 +1,185 @@
+//! What a registry has answered, within a limit for memory. Makes no request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use verbatim_engine::registry::{Answer, Format, Question, Schema};
+
+use super::api::Usable;
+
+const BYTES_MAX: usize = 64 << 20;
+/// The memory of an entry or a subject without its texts.
+const OVERHEAD_BYTES: usize = 256;
+/// The age at which a schema is fetched again. It serves meanwhile, and for as long as the registry does not answer.
+const FRESH: Duration = Duration::from_secs(300);
+/// The number of unknown ids that are remembered. Only requests that are still waiting need them.
+const UNKNOWN_MAX: usize = 1_024;
+
+#[derive(Default)]
+pub(super) struct Cache {
+    known: BTreeMap<u32, Known>,
+    /// The time of the question for each id that the registry lacks.
+    unknown: BTreeMap<u32, i64>,
+    bytes: usize,
+}
+
+struct Known {
+    schema: Result<Arc<Schema>, String>,
+    subjects: BTreeSet<String>,
+    /// The time at which the registry had no further subjects.
+    complete_ms: Option<i64>,
+    fetched_at: Instant,
+    /// The last time that it was the schema that a rule wanted.
+    used_at: Option<Instant>,
+}
+
+impl Known {
+    fn len_bytes(&self) -> usize {
+        let subjects: usize = self.subjects.iter().map(|subject| subject.len() + OVERHEAD_BYTES).sum();
+        self.schema.as_ref().map_or(0, |schema| schema.len_bytes()) + subjects + OVERHEAD_BYTES
+    }
+}
+
+impl Cache {
+    pub(super) fn answer(&mut self, question: &Question) -> Option<Answer> {
+        let is_current = |asked_ms: Option<i64>| asked_ms >= Some(question.since_ms);
+        let Some(known) = self.known.get_mut(&question.id) else {
+            return is_current(self.unknown.get(&question.id).copied()).then_some(Answer::Unknown);
+        };
+        match &question.subject {
+            Some(subject) if !known.subjects.contains(subject) => {
+                return is_current(known.complete_ms).then_some(Answer::OtherSubject);
+            }
+            _ => known.used_at = Some(Instant::now()),
+        }
+        Some(known.schema.clone().map_or_else(Answer::Unusable, Answer::Found))
+    }
+
+    /// Returns true once whenever a schema has become old.
+    pub(super) fn take_due(&mut self, id: u32, now: Instant) -> bool {
+        let due = self.known.get_mut(&id).filter(|known| now.duration_since(known.fetched_at) > FRESH);
+        due.map(|known| known.fetched_at = now).is_some()
+    }
+
+    pub(super) fn has(&self, id: u32) -> bool {
+        self.known.contains_key(&id)
+    }
+
+    pub(super) fn highest_id(&self) -> u32 {
+        self.known.last_key_value().map_or(0, |(id, _)| *id)
+    }
+
+    /// Adds or replaces a schema. Makes room by forgetting first those that no topic could use, and then those unused for longest.
+    pub(super) fn insert(&mut self, id: u32, schema: Usable, subjects: BTreeSet<String>) {
+        let used_at = self.remove(id).and_then(|known| known.used_at);
+        let known = Known {
+            schema: parsed(schema),
+            subjects,
+            complete_ms: None,
+            fetched_at: Instant::now(),
+            used_at,
+        };
+        self.put(id, known);
+    }
+
+    /// Replaces the subjects of a schema.
+    pub(super) fn set_subjects(&mut self, id: u32, subjects: BTreeSet<String>) {
+        if let Some(known) = self.remove(id) {
+            self.put(id, Known { subjects, ..known });
+        }
+    }
+
+    /// Records that what is missing now was missing at this time too.
+    pub(super) fn settle(&mut self, id: u32, asked_ms: i64) {
+        if let Some(known) = self.known.get_mut(&id) {
+            known.complete_ms = Some(asked_ms);
+            return;
+        }
+        if self.unknown.len() >= UNKNOWN_MAX {
+            let oldest = self.unknown.values().min().copied();
+            self.unknown.retain(|_, at_ms| Some(*at_ms) > oldest);
+        }
+        self.unknown.insert(id, asked_ms);
+    }
+
+    pub(super) fn forget(&mut self, id: u32) {
+        self.remove(id);
+    }
+
+    fn put(&mut self, id: u32, known: Known) {
+        self.bytes += known.len_bytes();
+        while self.bytes > BYTES_MAX
+            && let Some((&unused, _)) = self.known.iter().min_by_key(|(_, known)| known.used_at)
+        {
+            self.remove(unused);
+        }
+        self.unknown.remove(&id);
+        self.known.insert(id, known);
+    }
+
+    fn remove(&mut self, id: u32) -> Option<Known> {
+        self.known.remove(&id).inspect(|known| self.bytes -= known.len_bytes())
+    }
+}
+
+fn parsed(schema: Usable) -> Result<Arc<Schema>, String> {
+    let source = schema?;
+    let format = match source.format.as_str() {
+        "AVRO" | "" => Format::Avro,
+        "PROTOBUF" => Format::Protobuf,
+        "JSON" => Format::JsonSchema,
+        _ => return Err("it is neither Avro, Protobuf nor JSON Schema".to_owned()),
+    };
+    Ok(Arc::new(Schema::new(format, source.text, source.references)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::api::Source;
+    use super::*;
+
+    fn insert(cache: &mut Cache, id: u32, len: usize, subject: &str) {
+        let source = Source { format: "AVRO".to_owned(), text: " ".repeat(len), references: Vec::new() };
+        cache.insert(id, Ok(source), BTreeSet::from([subject.to_owned()]));
+    }
+
+    fn ask(cache: &mut Cache, id: u32, since_ms: i64) -> Option<Answer> {
+        cache.answer(&Question { id, subject: Some("t-value".to_owned()), since_ms, ..Question::default() })
+    }
+
+    #[test]
+    fn a_no_counts_only_for_requests_that_came_before_it() {
+        let mut cache = Cache::default();
+        insert(&mut cache, 1, 1, "other");
+        assert_eq!(ask(&mut cache, 1, 0), None);
+        (1..=2).for_each(|id| cache.settle(id, 10));
+        assert_eq!(
+            [1, 2].map(|id| ask(&mut cache, id, 10)),
+            [Answer::OtherSubject, Answer::Unknown].map(Some)
+        );
+        assert_eq!([1, 2].map(|id| ask(&mut cache, id, 11)), [None, None]);
+        cache.set_subjects(1, BTreeSet::from(["t-value".to_owned()]));
+        assert!(matches!(ask(&mut cache, 1, i64::MAX), Some(Answer::Found(_))));
+    }
+
+    #[test]
+    fn wrong_ids_neither_fill_the_memory_nor_displace_a_schema_in_use() {
+        let mut cache = Cache::default();
+        insert(&mut cache, 1, 1, "t-value");
+        assert!(ask(&mut cache, 1, 0).is_some());
+        (2..50).for_each(|id| insert(&mut cache, id, 2 << 20, "other"));
+        (100..5_000).for_each(|id| cache.settle(id, id.into()));
+        assert!(
+            cache.bytes <= BYTES_MAX && cache.unknown.len() <= UNKNOWN_MAX && cache.has(1) && cache.has(49)
+        );
+    }
+
+    #[test]
+    fn an_old_schema_is_due_once_and_serves_meanwhile() {
+        let (mut cache, later) = (Cache::default(), Instant::now() + 2 * FRESH);
+        insert(&mut cache, 1, 1, "t-value");
+        assert_eq!([Instant::now(), later, later].map(|now| cache.take_due(1, now)), [false, true, false]);
+        assert!(ask(&mut cache, 1, 0).is_some());
+    }
+}

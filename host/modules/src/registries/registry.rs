@@ -1,0 +1,194 @@
+//! Decides when one registry is asked.
+//!
+//! A question waits for its lane, which it shares only with similar ones. A "no" is asked again after a pause, because another server
+//! of the registry may lag. The lane stays taken meanwhile, so wrong ids limit their own rate.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout_at};
+use verbatim_engine::registry::{Answer, PATIENCE, Question};
+use verbatim_monitor::Problem;
+use verbatim_protocol::clock::now_ms;
+
+use super::api::{Api, Failure};
+use super::cache::Cache;
+use super::saved::Saved;
+use crate::remote::lock;
+
+const PAUSE: Duration = Duration::from_millis(200);
+/// The number of lanes for plausible ids, among which the topics are spread, and how many of them may repeat a question at once.
+const LANES: usize = 32;
+const REPEATING_MAX: usize = 4;
+/// Registries count their ids up, from 1 or from 100,001. An id is plausible up to this far above the highest known one.
+const PLAUSIBLE_STEP: u32 = 1 << 20;
+/// The time after a request without any response in which producers hardly wait, because their other batches would wait too.
+const SILENCE: Duration = Duration::from_secs(10);
+const BRIEF: Duration = Duration::from_millis(100);
+/// The time for which a failure is a problem if nothing is asked since.
+const SHOWN: Duration = Duration::from_secs(600);
+const REMEDY: &str = "Restore the access to the registry. Known schemas keep working, and producers of others get a retriable error.";
+
+pub(super) struct Registry {
+    api: Api,
+    saved: Saved,
+    cache: Mutex<Cache>,
+    lanes: [Arc<Semaphore>; LANES],
+    spread: RandomState,
+    /// The lanes of all other ids, and of schemas that have become old.
+    implausible: Arc<Semaphore>,
+    refreshing: Semaphore,
+    repeating: Semaphore,
+    failure: Mutex<Option<(Failure, Instant)>>,
+    used_at: Mutex<Instant>,
+}
+
+impl Registry {
+    pub(super) fn new(api: Api, saved: Saved) -> Self {
+        let lane = || Arc::new(Semaphore::new(1));
+        Self {
+            api,
+            saved,
+            cache: Mutex::default(),
+            lanes: std::array::from_fn(|_| lane()),
+            spread: RandomState::new(),
+            implausible: lane(),
+            refreshing: Semaphore::new(1),
+            repeating: Semaphore::new(REPEATING_MAX),
+            failure: Mutex::default(),
+            used_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(super) fn used_at(&self) -> Instant {
+        *lock(&self.used_at)
+    }
+
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let problem = self.failure_within(SHOWN)?.text;
+        Some(Problem { subject: "schema registry".to_owned(), problem, remedy: REMEDY.to_owned() })
+    }
+
+    /// Returns the answer if it is known, and true if the caller must [refresh](Self::refresh) it.
+    pub(super) fn cached(&self, question: &Question) -> Option<(Answer, bool)> {
+        let (mut cache, now) = (lock(&self.cache), Instant::now());
+        *lock(&self.used_at) = now;
+        Some((cache.answer(question)?, cache.take_due(question.id, now)))
+    }
+
+    pub(super) async fn refresh(self: Arc<Self>, id: u32) {
+        let _turn = self.refreshing.acquire().await;
+        // The problem shows a failure. The next use after another interval tries again.
+        _ = self.confirm(&Question { id, ..Question::default() }, true).await;
+    }
+
+    /// Waits for the answer, or else uses the saved schema. A request that has begun continues, so that the retry finds its answer.
+    pub(super) async fn fetch(self: Arc<Self>, question: Question) -> Result<(), String> {
+        let is_silent = self.failure_within(SILENCE).is_some_and(|failure| failure.is_silent);
+        let patience = if is_silent { BRIEF } else { PATIENCE };
+        let asked = async {
+            let turn = self.lane(&question).acquire_owned().await;
+            if lock(&self.cache).answer(&question).is_some() {
+                return Ok(());
+            }
+            let (registry, question) = (Arc::clone(&self), question.clone());
+            let task = tokio::spawn(async move {
+                let _turn = turn;
+                registry.confirm(&question, false).await
+            });
+            task.await.unwrap_or_else(|error| Err(error.to_string()))
+        };
+        let late = || {
+            let busy = || format!("the schema registry {} has not answered within {patience:?}", self.api);
+            self.failure_within(SILENCE).map_or_else(busy, |failure| failure.text)
+        };
+        let fetched = timeout_at(tokio::time::Instant::now() + patience, asked).await;
+        fetched.unwrap_or_else(|_| Err(late())).or_else(|text| self.restore(&question).ok_or(text))
+    }
+
+    fn lane(&self, question: &Question) -> Arc<Semaphore> {
+        let is_plausible = question.id.saturating_sub(PLAUSIBLE_STEP) <= lock(&self.cache).highest_id();
+        let place = usize::try_from(self.spread.hash_one(&question.topic) % LANES as u64).unwrap_or(0);
+        Arc::clone(self.lanes.get(place).filter(|_| is_plausible).unwrap_or(&self.implausible))
+    }
+
+    /// Asks until the answer is "yes", or has been "no" twice. Pauses after a failure too.
+    async fn confirm(&self, question: &Question, is_refresh: bool) -> Result<(), String> {
+        let asked_ms = now_ms();
+        let first = self.ask(question, is_refresh, false).await;
+        if first == Ok(true) {
+            return Ok(());
+        }
+        let _turn = self.repeating.acquire().await;
+        sleep(PAUSE).await;
+        if !first? && !self.ask(question, is_refresh, true).await? {
+            lock(&self.cache).settle(question.id, asked_ms);
+        }
+        Ok(())
+    }
+
+    /// Asks once, and returns true for a "yes". Only the last "no" takes anything out of the cache.
+    async fn ask(&self, question: &Question, is_refresh: bool, is_last: bool) -> Result<bool, String> {
+        let (id, needs_schema) = (question.id, is_refresh || !lock(&self.cache).has(question.id));
+        let asked = async {
+            let schema = match needs_schema {
+                true => match self.api.schema(id).await? {
+                    None => return Ok(None),
+                    schema => schema,
+                },
+                false => None,
+            };
+            Ok(self.api.subjects(id).await?.map(|subjects| (schema, subjects)))
+        };
+        let Some((schema, subjects)) = self.noted(asked.await)? else {
+            if is_last {
+                lock(&self.cache).forget(id);
+                self.saved.write(id, None);
+            }
+            return Ok(false);
+        };
+        let is_yes = question.subject.as_ref().is_none_or(|subject| subjects.contains(subject));
+        let source = match &schema {
+            Some(schema) => schema.clone().ok(),
+            None => self.saved.read(id).map(|(source, _)| source),
+        };
+        self.saved.write(id, source.map(|source| (source, subjects.clone())).as_ref());
+        match schema {
+            Some(schema) => lock(&self.cache).insert(id, schema, subjects),
+            None => lock(&self.cache).set_subjects(id, subjects),
+        }
+        Ok(is_yes)
+    }
+
+    /// Returns `Some` if the saved schema answers the question.
+    fn restore(&self, question: &Question) -> Option<()> {
+        let is_known = lock(&self.cache).has(question.id);
+        let (source, subjects) = (!is_known).then(|| self.saved.read(question.id))??;
+        let mut cache = lock(&self.cache);
+        cache.insert(question.id, Ok(source), subjects);
+        cache.answer(question).map(drop)
+    }
+
+    fn failure_within(&self, time: Duration) -> Option<Failure> {
+        lock(&self.failure).clone().filter(|(_, at)| at.elapsed() < time).map(|(failure, _)| failure)
+    }
+
+    /// Remembers and logs the beginning and the end of failures.
+    fn noted<T>(&self, result: Result<T, Failure>) -> Result<T, String> {
+        let result = result.map_err(|failure| Failure {
+            text: format!("cannot ask the schema registry {}: {}", self.api, failure.text),
+            ..failure
+        });
+        let now = result.as_ref().err().map(|failure| (failure.clone(), Instant::now()));
+        match (std::mem::replace(&mut *lock(&self.failure), now), &result) {
+            (None, Err(failure)) => {
+                tracing::warn!(problem = failure.text, remedy = REMEDY, "a problem has begun")
+            }
+            (Some(_), Ok(_)) => tracing::info!(registry = %self.api, "the schema registry answers again"),
+            _ => {}
+        }
+        result.map_err(|failure| failure.text)
+    }
+}
