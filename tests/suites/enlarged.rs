@@ -57,7 +57,8 @@ fn a_gateway_delivers_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
 #[test]
 fn a_host_stores_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
-    let (host, rewrite) = (Home::new()?.start()?, ("produce.at.offset.rewrite", "allow"));
+    let (home, rewrite) = (Home::new()?, ("produce.at.offset.rewrite", "allow"));
+    let host = home.start()?;
     let client = Client::connect(host.address())?;
     client.create_topic("people", 1, &[rewrite])?;
     client.create_topic("tight", 1, &[rewrite, LIMIT])?;

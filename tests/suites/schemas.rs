@@ -43,10 +43,11 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
         .and_then(|()| real_serializers_work(&gateway, &registry, &front))
         .and_then(|()| random_ids_harm_nobody(&gateway, &registry, &front))
         .and_then(|()| known_schemas_outlast_the_registry(&mut gateway, &registry))
-        .and_then(|()| the_password_appears_nowhere(&gateway, &cluster));
+        .and_then(|()| the_password_appears_nowhere(&gateway, &kafka));
     checked.beside("the gateway", || gateway.log())?;
     gateway.stop()?;
-    let host = Home::new()?.arguments(&["--append-threads", "1"]).start()?;
+    let home = Home::new()?.arguments(&["--append-threads", "1"]);
+    let host = home.start()?;
     a_host_waits_for_schemas(&host, &registry).beside("the host", || host.log())?;
     tools_judge_stored_records(&kafka, &host, &registry)
 }
@@ -164,8 +165,10 @@ fn known_schemas_outlast_the_registry(gateway: &mut Gateway, registry: &Registry
     Ok(())
 }
 
-fn the_password_appears_nowhere(gateway: &Gateway, cluster: &Client) -> anyhow::Result<()> {
-    let stored = String::from_utf8_lossy(&cluster.fetch_all(("__verbatim_gateway", 0), 0)?).into_owned();
+fn the_password_appears_nowhere(gateway: &Gateway, kafka: &Kafka) -> anyhow::Result<()> {
+    let stored = std::fs::read(kafka.data().join("__verbatim_gateway-0/00000000000000000000.log"))?;
+    let stored = String::from_utf8_lossy(&stored).into_owned();
+    ensure!(stored.contains("https://127.0.0.1"), "the keys of the rule are not in this file");
     let status = gateway.module(&["status"])?.success()?;
     for text in [gateway.log(), gateway.get("/status.json")?.1, gateway.get("/metrics")?.1, status, stored] {
         ensure!(!text.contains(PASSWORD) && !text.contains("YW5uO"), "the login is shown");
@@ -200,8 +203,18 @@ fn a_host_waits_for_schemas(host: &Host, registry: &Registry) -> anyhow::Result<
         ensure!(first.map(|one| one.base_offset) == Some(offset), "{response:?}");
     }
     registry.signal(Signal::STOP)?;
-    let during = write(&client, &[(later, VALID)], AGAIN).and_then(|_| write(&client, &[(known, VALID)], 0));
-    registry.signal(Signal::CONT).and(during)?;
+    let idempotent = |sequence, id: u32| {
+        let value = [&[0][..], &id.to_be_bytes(), VALID].concat();
+        let batch =
+            BatchBuilder::new(0).producer(7, 0, sequence).record(NewRecord::new(0, now_ms()).value(&value));
+        anyhow::Ok(client.produce(("raw", 0), None, &batch.build()?)?.error_code)
+    };
+    let during = [idempotent(0, later)?, idempotent(1, known)?];
+    write(&client, &[(known, VALID)], 0)?;
+    registry.signal(Signal::CONT)?;
+    ensure!(during == [AGAIN; 2], "{during:?}");
+    wait_for("first batch", PATIENCE, || Ok((idempotent(0, later)? == 0).then_some(())))?;
+    ensure!(idempotent(1, known)? == 0);
     if tools::for_part("a rule in C", || tools::find("clang"))?.is_some() {
         a_rule_in_c_asks_too(&folder, (&client, &data), registry)?;
     }

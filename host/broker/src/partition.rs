@@ -28,6 +28,7 @@ pub(crate) mod retention;
 mod role;
 pub(crate) mod segments;
 mod table;
+mod unfetched;
 mod warned;
 mod worker;
 

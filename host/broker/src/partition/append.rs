@@ -127,6 +127,7 @@ impl Worker {
             judges: HashMap::new(),
             revision: 0,
             poison: Poison::default(),
+            unfetched: Default::default(),
             waiting: HashMap::new(),
         }
     }

@@ -80,7 +80,10 @@ impl Worker {
         batches: Vec<Incoming>,
         mut since: Instant,
     ) -> (Outcome, LocalPartition) {
-        if let Some(error) = closed(&partition, id) {
+        let first = first_of_producer(&partition, &batches);
+        let is_early = first.is_some_and(|first| self.unfetched.precedes(id, &first));
+        let early = || ApiError::storage("an earlier batch of this producer waits for its schema");
+        if let Some(error) = closed(&partition, id).or_else(|| is_early.then(early)) {
             return (Outcome { tag: tag(&partition, &request, None), ..Outcome::refused(error) }, partition);
         }
         let topic = Arc::clone(partition.topic());
@@ -100,6 +103,7 @@ impl Worker {
             batches: with_producers(&partition, batches),
         };
         let (Call { request, batches, .. }, mut partition, verdict) = self.ask_all(&topic, call, partition);
+        first.inspect(|first| self.unfetched.note(id, first, matches!(verdict, Err(Denial::Awaits(_)))));
         if !matches!(verdict, Err(Denial::Poisoned(..) | Denial::Awaits(_))) {
             self.counters.judged(batches.len(), since);
         }
@@ -253,6 +257,13 @@ fn closed(partition: &LocalPartition, id: PartitionId) -> Option<ApiError> {
     // This also applies to mirrors, because the promotion may still be refused.
     let text = format!("the topic is being promoted, try again, {}", place());
     Some(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
+}
+
+/// Returns the header of a batch for rules whose producer the partition does not know.
+fn first_of_producer(partition: &LocalPartition, batches: &[Incoming]) -> Option<Header> {
+    let config = &partition.topic().config;
+    let header = batches.first().filter(|_| !config.exact && !config.rules.is_empty())?.facts.header;
+    (header.has_producer() && partition.log().producer(header.producer_id).is_none()).then_some(header)
 }
 
 fn with_producers(partition: &LocalPartition, batches: Vec<Incoming>) -> Vec<Incoming> {

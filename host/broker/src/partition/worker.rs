@@ -11,6 +11,7 @@ use super::job::Waiting;
 use super::judges::Judges;
 use super::local::LocalPartition;
 use super::produce::Warned;
+use super::unfetched::Unfetched;
 use crate::catalogue::PartitionId;
 use crate::config::FlushPolicy;
 use crate::counters::{Counters, ThreadCounters};
@@ -53,6 +54,7 @@ pub(crate) struct Worker {
     /// Requests on which a module failed. All requests for a partition use the same thread, so each thread
     /// has its own table.
     pub(crate) poison: Poison,
+    pub(crate) unfetched: Unfetched,
     /// Responses that wait for followers.
     pub(crate) waiting: HashMap<PartitionId, Vec<Waiting>>,
 }

@@ -29,6 +29,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 const BRIEF: Duration = Duration::from_millis(100);
 /// The time for which a failure is a problem if nothing is asked since.
 const SHOWN: Duration = Duration::from_secs(600);
+/// The arrival that the engine states when it only checks that a registry answers.
+const PROBE_MS: i64 = i64::MAX;
 const REMEDY: &str = "Restore the access to the registry. Known schemas keep working, and producers of others get a retriable error.";
 
 pub(super) struct Registry {
@@ -142,7 +144,7 @@ impl Registry {
             };
             Ok(self.api.subjects(id).await?.map(|subjects| (schema, subjects)))
         };
-        let Some((schema, subjects)) = self.noted(asked.await)? else {
+        let Some((schema, subjects)) = self.noted(question, asked.await)? else {
             if is_last {
                 lock(&self.cache).forget(id);
                 self.saved.write(id, None);
@@ -176,11 +178,15 @@ impl Registry {
     }
 
     /// Remembers and logs the beginning and the end of failures.
-    fn noted<T>(&self, result: Result<T, Failure>) -> Result<T, String> {
+    fn noted<T>(&self, question: &Question, result: Result<T, Failure>) -> Result<T, String> {
         let result = result.map_err(|failure| Failure {
             text: format!("cannot ask the schema registry {}: {}", self.api, failure.text),
             ..failure
         });
+        // A deployment reports its own failure, and a mistyped address must not raise an alert.
+        if question.since_ms == PROBE_MS && result.is_err() {
+            return result.map_err(|failure| failure.text);
+        }
         let now = result.as_ref().err().map(|failure| (failure.clone(), Instant::now()));
         match (std::mem::replace(&mut *lock(&self.failure), now), &result) {
             (None, Err(failure)) => {
