@@ -2,19 +2,20 @@
 
 use crate::gateway_faults::load::Load;
 use crate::gateway_faults::repeat_during;
-use crate::gateway_faults::rules::require_ids;
+use crate::gateway_faults::rules::{require_future_ids, require_ids};
 use crate::gateway_faults::site::eventually;
 use crate::gateway_outages::traffic::{self, Traffic, check_rule};
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use verbatim_tests::gateway::{Gateway, free_ports};
+use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::proxy::balancer::Balancer;
-use verbatim_tests::{BesideLog as _, announce, programs, tools};
+use verbatim_tests::{BesideLog as _, announce, programs, run, tools, workspace};
 
 const RELEASE: &str = "verbatim-b0127c61";
 const TOPIC: &str = "orders";
@@ -38,6 +39,50 @@ fn gateways_are_replaced_before_a_switch() -> anyhow::Result<()> {
 #[ignore = "long: needs a build of that release"]
 fn gateways_are_replaced_after_a_switch() -> anyhow::Result<()> {
     replace(true)
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn no_earlier_gateway_or_host_ignores_a_pattern() -> anyhow::Result<()> {
+    let Some(release) = tools::find(RELEASE)? else { return Ok(()) };
+    let Some(kafka) = Kafka::start_with(1, &["broker.session.timeout.ms=6000"])? else { return Ok(()) };
+    let earlier = || {
+        let mut command = Command::new(release.program());
+        command.args(["gateway", "--bootstrap-server", &kafka.bootstrap(), "--listen", "127.0.0.1:0"]);
+        Gateway::start_command(command)
+    };
+    let (mut old, new) = (earlier()?, Gateway::start(&kafka.bootstrap(), &[])?);
+    is_refused(require_future_ids(&old, TOPIC), "runs an earlier release, which lacks an option")?;
+    is_refused(require_future_ids(&new, TOPIC), &format!(":{}; upgrade them first", old.address().port()))?;
+    old.kill()?;
+    require_future_ids(&new, TOPIC)?;
+    is_refused(earlier(), "needs a later release")?;
+    new.module(&["remove", "has-id", "--topics", TOPIC])?.success()?;
+    earlier()?.stop()?;
+
+    let home = |node| anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]));
+    let homes =
+        [home("100")?.program(release.program()), home("101")?, home("102")?.program(release.program())];
+    let [old, new, late] = homes;
+    let (running, _new) = (old.start()?, new.start()?);
+    let deploy = || {
+        let mut command = Command::new(programs::verbatim()?);
+        command.args(["module", "deploy"]).arg(workspace().join("tests/modules/kept/has-id.wasm"));
+        run::run(command.args(["--topics", TOPIC, "--future-topics", "--data"]).arg(new.data()), b"")?
+            .success()
+    };
+    eventually("refusal", || is_refused(deploy(), "the hosts [100] run an earlier release"))?;
+    running.stop()?;
+    let upgraded = old.program(programs::verbatim()?);
+    let _running = upgraded.start()?;
+    eventually("deployment", deploy)?;
+    is_refused(late.start(), "use a newer version")
+}
+
+fn is_refused<T>(result: anyhow::Result<T>, expected: &str) -> anyhow::Result<()> {
+    let error = format!("{:#}", result.err().context("it was not refused")?);
+    ensure!(error.contains(expected), error);
+    Ok(())
 }
 
 fn replace(has_switched: bool) -> anyhow::Result<()> {

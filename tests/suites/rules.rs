@@ -6,6 +6,7 @@ mod cluster;
 mod crashes;
 mod deployments;
 mod files;
+mod future;
 mod json_schema;
 mod languages;
 mod samples;

@@ -9,6 +9,8 @@
 mod duplicated;
 mod inactive_keys;
 pub(crate) mod module_keys;
+#[doc(hidden)]
+pub mod patterns;
 pub mod properties;
 mod stored;
 mod topic;
@@ -38,7 +40,7 @@ use crate::users::Users;
 /// The name of the catalogue's file in the data folder.
 pub(crate) const FILE: &str = "catalogue";
 /// The kind and version of the file. Newer versions are refused.
-const FORMAT: duplicated::Format = ("catalogue", 1);
+const FORMAT: duplicated::Format = ("catalogue", 2);
 /// The maximum size of the configs of all topics in bytes. Each change writes all of them.
 const PROPERTIES_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of names in [`Snapshot::deleted_special`]. When it is reached, no topic is auto-created
@@ -81,6 +83,8 @@ pub(crate) struct Snapshot {
     /// All topics by name, including hidden ones.
     pub(crate) topics: BTreeMap<String, Arc<Topic>>,
     ids: HashMap<Uuid, String>,
+    /// The patterns of a standalone host.
+    pub(crate) patterns: patterns::Patterns,
     /// Client quotas.
     pub(crate) quotas: Rates,
     /// The ACLs of this host or its cluster.
@@ -157,7 +161,8 @@ impl Snapshot {
         if let Some(topic) = self.topics.remove(name) {
             self.ids.remove(&topic.id);
             self.incomplete.retain(|id| id.topic != topic.id);
-            if topic.needs_properties() && self.deleted_special.len() < DELETED_MAX {
+            let is_special = topic.needs_properties() && !self.patterns.restores(&topic);
+            if is_special && self.deleted_special.len() < DELETED_MAX {
                 self.deleted_special.insert(topic.name.clone());
             }
         }
@@ -340,6 +345,7 @@ fn fresh() -> Snapshot {
         producer_next: 0,
         topics: BTreeMap::new(),
         ids: HashMap::new(),
+        patterns: Default::default(),
         quotas: Rates::default(),
         acls: Arc::default(),
         users: Arc::default(),

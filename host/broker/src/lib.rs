@@ -37,6 +37,8 @@ mod users;
 
 pub use broker::{Broker, StartError, Starting};
 pub use catalogue::module_keys::read as module_keys;
+#[doc(hidden)]
+pub use catalogue::patterns;
 pub use catalogue::{CatalogueError, properties};
 #[doc(hidden)]
 pub use cluster::ModuleRecords;

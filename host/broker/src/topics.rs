@@ -12,6 +12,7 @@ mod locks;
 mod mirrors;
 mod module_usage;
 mod modules;
+mod patterns;
 pub(crate) mod promotion;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,8 +153,11 @@ impl Topics {
         new: NewTopic,
         validate_only: bool,
     ) -> Result<Topic, ApiError> {
-        let topic = self.judged(snapshot, new)?;
-        self.validate_keys(ConfigChange { before: &Values::new(), after: &topic.values }).await?;
+        let name = new.name.clone();
+        let explained = |error| self.with_patterns(&name, error);
+        let topic = self.judged(snapshot, new).map_err(explained)?;
+        let keys = self.validate_keys(ConfigChange { before: &Values::new(), after: &topic.values }).await;
+        keys.map_err(explained)?;
         if let Some(left) = snapshot.topics.get(&topic.name).filter(|_| !validate_only) {
             self.remove(left).await?;
         }
@@ -188,7 +192,7 @@ impl Topics {
         let topic = find(&self.catalogue.snapshot())?;
         self.remove(&topic).await?;
         tracing::info!(topic = topic.name, "topic deleted");
-        if self.config.auto_create_topics && topic.needs_properties() {
+        if self.config.auto_create_topics && !self.catalogue.snapshot().may_be_auto_created(&topic.name) {
             tracing::info!(
                 topic = topic.name,
                 "auto-creation is disabled for this topic, because a new topic would lack the deleted one's configs"
@@ -373,11 +377,12 @@ impl Topics {
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         let partitions = self.partition_count(new.partitions)?;
-        let edit = ConfigChange { before: &Values::new(), after: &new.values };
+        let values = self.patterns().of_new(&new.name, new.values).map_err(ApiError::config)?;
+        let edit = ConfigChange { before: &Values::new(), after: &values };
         module_keys::check_change(&self.judges.names(), edit, &BTreeSet::new(), false)?;
         topic_config::check_lengths(edit)?;
         snapshot.check_room(edit)?;
-        let config = TopicConfig::read(&new.values)?;
+        let config = TopicConfig::read(&values)?;
         config.check_segment_bytes(edit, self.config.limits.segment_bytes_min)?;
         check_module(&*self.judges, &config)?;
         self.check_cluster(&config)?;
@@ -385,7 +390,7 @@ impl Topics {
             name: new.name,
             id: Uuid::new_v4(),
             partitions,
-            values: new.values,
+            values,
             config,
             inactive_keys: BTreeSet::new(),
             generation: 0,

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 pub(super) mod client;
 pub(super) mod operations;
+mod selection;
 pub(super) mod server;
 mod socket;
 
@@ -65,6 +66,9 @@ pub(super) enum Operation {
         /// Regular expressions for topics to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         exclude: Vec<String>,
+        /// Keeps the expressions for topics that are created later. An earlier release refuses this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        future_topics: bool,
         /// Keys to set on these topics.
         config: Vec<(String, String)>,
         /// As for a swap.

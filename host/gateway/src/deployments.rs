@@ -1,6 +1,7 @@
 //! Presents the topics of the cluster to the `module` commands, and stores their changes for all gateways.
 
 mod confirmation;
+mod releases;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
+use verbatim_broker::patterns::Patterns;
 use verbatim_broker::properties::{DEFAULT_MODULE, selects};
 use verbatim_broker::{Distribution, Previous, TopicKeys, check_module_limits};
 use verbatim_client::cluster::{self, At, Partition, PartitionInfo};
@@ -125,16 +127,16 @@ impl Deployments {
 
 impl Topics for Deployments {
     fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
-        let topics = self.side().table().topics().into_iter();
-        topics
-            .filter(|(_, properties)| !exact && selects(properties, module))
+        self.properties()
+            .into_iter()
+            .filter(|(_, properties)| !exact && !properties.is_empty() && selects(properties, module))
             .map(|(topic, _)| topic)
             .collect()
     }
 
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
-        let topics = self.side().table().topics().into_iter();
-        topics
+        self.properties()
+            .into_iter()
             .filter_map(|(topic, properties)| {
                 Selection::new(properties).ok()?.keys(&topic, &self.shared.modules, (module, described))
             })
@@ -153,11 +155,9 @@ impl Topics for Deployments {
 impl Site for Deployments {
     /// Includes deleted topics with rules, which apply again to a new topic of the name.
     fn properties(&self) -> BTreeMap<String, Properties> {
-        self.partitions
-            .keys()
-            .map(|topic| (topic.clone(), Properties::new()))
-            .chain(self.side().table().topics())
-            .collect()
+        let table = self.side().table();
+        let all = self.partitions.keys().cloned().chain(table.topics().into_keys());
+        all.map(|topic| (topic.clone(), table.covered(&topic))).collect()
     }
 
     fn is_in_cluster(&self) -> bool {
@@ -208,10 +208,24 @@ impl Site for Deployments {
 
     fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {
         let table = self.side().table();
-        let mut properties = table.properties(topic);
+        // What the topic has from patterns becomes its own, and so keeps its order.
+        let mut properties = table.covered(topic);
         edit(&mut properties)?;
         let entries = if validate_only { Vec::new() } else { table.changing(topic, &properties) };
         self.runtime.block_on(self.write(&entries)).map_err(|error| format!("{error:#}"))
+    }
+
+    fn patterns(&self) -> Patterns {
+        self.side().table().modules.patterns.clone()
+    }
+
+    fn check_releases(&self, dry_run: bool, requester: &dyn Requester) -> Result<(), String> {
+        self.runtime.block_on(self.refuse_earlier(dry_run, requester)).map_err(|error| format!("{error:#}"))
+    }
+
+    fn keep_patterns(&self, entries: &[Entry]) -> Result<(), String> {
+        let written = async { self.write(&self.side().read_table().await?.changing_patterns(entries)).await };
+        self.runtime.block_on(written).map_err(|error| format!("{error:#}"))
     }
 
     fn previous(&self, name: &str) -> Result<Previous, StoreError> {

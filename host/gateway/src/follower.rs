@@ -13,7 +13,7 @@ use verbatim_switch::{Applied, LEASE};
 use self::loader::Loader;
 use crate::rules::Rules;
 use crate::shared::Shared;
-use crate::table::{Missing, Report, Table};
+use crate::table::{FORMAT, Missing, Report, Table};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,8 @@ impl Follower {
             *revision != table.revision && shared.switch.gate.lease_left() > LEASE / 3
         };
         if !(is_loading && self.applied.as_ref().is_none_or(can_wait)) {
-            let due = (era.number, table.revision, Report { address: shared.address.clone(), missing });
+            let report = Report { address: shared.address.clone(), missing, format: FORMAT };
+            let due = (era.number, table.revision, report);
             report_failure(shared, &due.2);
             if self.applied.as_ref() != Some(&due) {
                 shared.rules.send_replace(Arc::new(Rules::new(&table, &due.2.missing)));

@@ -5,6 +5,7 @@ mod metrics;
 use std::fmt;
 
 use serde_json::json;
+use verbatim_broker::patterns::Pattern;
 use verbatim_broker::properties::{MODULE, rules};
 use verbatim_monitor::{Health, Listed, MetricsSource as _, MetricsWriter, Section, Site};
 use verbatim_protocol::clock::now_ms;
@@ -25,7 +26,9 @@ impl Site for Shared {
     fn sections(&self) -> serde_json::Result<Vec<Section>> {
         let era = self.switch.gate.era();
         let route = era.site.route().unwrap_or_default();
-        let topics = self.active().table().topics().into_iter().map(|(topic, properties)| {
+        let table = self.active().table();
+        let topics = table.topics().into_keys().map(|topic| {
+            let properties = table.covered(&topic);
             let modules = Vec::from_iter(
                 properties.get(MODULE).map(String::as_str).into_iter().chain(rules(&properties)),
             );
@@ -46,6 +49,7 @@ impl Site for Shared {
             "refused_batches": self.counters.refused.get(),
             "brokers": Listed::new(self.brokers.status(self.active().role), LISTED_MAX),
             "topics": Listed::new(topics, LISTED_MAX),
+            "patterns": Listed::new(table.modules.patterns.iter().map(Pattern::shown), LISTED_MAX),
         });
         let own = Section { name: "gateway", content, problems: self.problems.all() };
         Ok([own].into_iter().chain(self.modules.section()).collect())

@@ -1,5 +1,7 @@
 //! The commands that let gateways serve again after a loss. They have a gateway's options, and serve no clients.
 
+use std::collections::BTreeSet;
+
 use verbatim_switch::{FailOver, FailedOver, Site};
 
 use crate::config::{Access, Config};
@@ -10,14 +12,15 @@ use crate::table::Table;
 pub struct Recovered {
     /// Its addresses.
     pub cluster: String,
-    /// Its topics with rules.
+    /// Its topics with rules, and then its patterns.
     pub topics: Vec<String>,
 }
 
 impl Recovered {
     fn at(site: &Site) -> Self {
-        let topics = Table::new(site.settings(0).unwrap_or_default()).topics().into_keys().collect();
-        Self { cluster: site.address(), topics }
+        let table = Table::new(site.settings(0).unwrap_or_default());
+        let future = BTreeSet::from_iter(table.modules.patterns.iter().map(|pattern| pattern.as_topic().0));
+        Self { cluster: site.address(), topics: table.topics().into_keys().chain(future).collect() }
     }
 }
 

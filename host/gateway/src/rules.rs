@@ -1,9 +1,12 @@
 //! The rules in force.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use verbatim_broker::patterns::Patterns;
 use verbatim_modules::forwarded::{Refusal, Selection};
+use verbatim_modules::site::Properties;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
@@ -12,10 +15,23 @@ use crate::table::{Missing, Table};
 
 /// The minimum time between two lines in the log about one reason of a topic's refusals.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Clients choose the names of topics, and so which patterns match together.
+const COMBINATIONS_MAX: usize = 2_048;
 
 #[derive(Default)]
 pub(crate) struct Rules {
-    pub(crate) topics: BTreeMap<String, TopicRules>,
+    pub(crate) topics: Topics,
+}
+
+/// The topics with rules of their own, and those that patterns cover.
+#[derive(Default)]
+pub(crate) struct Topics {
+    named: BTreeMap<String, Arc<TopicRules>>,
+    patterns: Patterns,
+    /// The rules that all other topics share which match the patterns at these places. Nothing is kept for a name.
+    combinations: Mutex<BTreeMap<Vec<usize>, Arc<TopicRules>>>,
+    /// The deployed modules that are not in service.
+    missing: BTreeSet<String>,
 }
 
 pub(crate) struct TopicRules {
@@ -26,32 +42,61 @@ pub(crate) struct TopicRules {
 
 impl Rules {
     pub(crate) fn new(table: &Table, missing: &BTreeMap<String, Missing>) -> Self {
-        let select = |properties| {
-            let selection = Selection::new(properties).map_err(Refusal::retriable)?;
-            if let Some(name) = selection.names().find(|name| missing.contains_key(*name)) {
-                return Err(Refusal::retriable(format!(
-                    "the gateway has not loaded the deployed version of the module {name}"
-                )));
-            }
-            Ok(selection)
-        };
-        let own = (
-            GATEWAYS_TOPIC.to_owned(),
-            Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, "only gateways write to this topic")),
-        );
-        let topics =
-            table.topics().into_iter().map(|(topic, properties)| (topic, select(properties))).chain([own]);
-        Self {
-            topics: topics
-                .map(|(topic, selection)| {
-                    (topic, TopicRules { selection, logged: Repeats::new(LOG_INTERVAL) })
-                })
-                .collect(),
+        let (patterns, missing) = (table.modules.patterns.clone(), missing.keys().cloned().collect());
+        let topics = Topics { patterns, missing, ..Topics::default() };
+        let own = Refusal::new(ErrorCode::TopicAuthorizationFailed, "only gateways write to this topic");
+        let named = table.topics().into_iter().map(|(topic, own)| {
+            let rules = TopicRules::new(topics.select(&topic, own));
+            (topic, rules)
+        });
+        let named = named.chain([(GATEWAYS_TOPIC.to_owned(), TopicRules::new(Err(own)))]).collect();
+        Self { topics: Topics { named, ..topics } }
+    }
+}
+
+impl Topics {
+    pub(crate) fn contains_key(&self, topic: &str) -> bool {
+        self.named.contains_key(topic) || self.patterns.iter().any(|pattern| pattern.covers(topic))
+    }
+
+    pub(crate) fn get(&self, topic: &str) -> Option<Arc<TopicRules>> {
+        if let Some(rules) = self.named.get(topic) {
+            return Some(Arc::clone(rules));
         }
+        let covering = self.patterns.iter().enumerate().filter(|(_, pattern)| pattern.covers(topic));
+        let places = Some(Vec::from_iter(covering.map(|(place, _)| place))).filter(|all| !all.is_empty())?;
+        let mut known = self.combinations.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= COMBINATIONS_MAX && !known.contains_key(&places) {
+            known.pop_last();
+        }
+        let rules =
+            known.entry(places).or_insert_with(|| TopicRules::new(self.select(topic, Properties::new())));
+        Some(Arc::clone(rules))
+    }
+
+    /// Returns the names of the modules that judge any topic, some of them repeatedly.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = &String> {
+        let selections = self.named.values().filter_map(|rules| rules.selection.as_ref().ok());
+        selections.flat_map(Selection::names).chain(self.patterns.iter().map(|pattern| &pattern.module))
+    }
+
+    fn select(&self, topic: &str, mut properties: Properties) -> Result<Selection, Refusal> {
+        self.patterns.cover(topic, &mut properties).map_err(Refusal::retriable)?;
+        let selection = Selection::new(properties).map_err(Refusal::retriable)?;
+        if let Some(name) = selection.names().find(|name| self.missing.contains(*name)) {
+            return Err(Refusal::retriable(format!(
+                "the gateway has not loaded the deployed version of the module {name}"
+            )));
+        }
+        Ok(selection)
     }
 }
 
 impl TopicRules {
+    fn new(selection: Result<Selection, Refusal>) -> Arc<Self> {
+        Arc::new(Self { selection, logged: Repeats::new(LOG_INTERVAL) })
+    }
+
     /// Logs a refusal, because some clients do not show its text.
     pub(crate) fn log(&self, topic: &str, refusal: &Refusal) {
         match self.is_due(refusal) {
@@ -77,5 +122,28 @@ mod tests {
         assert_eq!(due.map(|text| rules.is_due(&Refusal::retriable(text))), [true, false, true]);
         let many = (0..100).filter(|length| rules.is_due(&Refusal::retriable("x".repeat(*length))));
         assert_eq!(many.count(), crate::repeats::SUBJECTS_MAX - 2);
+    }
+
+    #[test]
+    fn invented_names_use_bounded_memory_and_are_all_judged() {
+        let letters = || 'a'..='l';
+        let mut table = Table::default();
+        for letter in letters() {
+            let json = format!(
+                r#"{{"module":"{letter}","is_rule":true,"topics":".*{letter}.*","exclude":[],"exempt":[],"keys":{{}},"rewrites":false,"first":1,"last":1}}"#
+            );
+            table.modules.apply((format!("pattern/{letter}"), Some(json.into())));
+        }
+        let topics = Rules::new(&table, &BTreeMap::from([("l".to_owned(), Missing::Loading)])).topics;
+        for bits in 1..1 << 12 {
+            let name = String::from_iter(
+                letters().zip(0..).filter(|(_, bit)| bits >> bit & 1 == 1).map(|one| one.0),
+            );
+            let rules = topics.get(&name).and_then(|rules| rules.selection.clone().ok());
+            let rules = rules.map(|rules| String::from_iter(rules.names().skip(1).cloned()));
+            assert!(topics.contains_key(&name) && rules == Some(name).filter(|name| !name.contains('l')));
+        }
+        assert!(topics.combinations.lock().is_ok_and(|known| known.len() == COMBINATIONS_MAX));
+        assert!(topics.get("z").is_none() && !topics.contains_key("z"));
     }
 }

@@ -1,9 +1,10 @@
-//! The rules and ports that gateways share, in format 1. A gateway skips keys that it does not know.
+//! The rules and ports that gateways share, in format 1, or in format 2 while there are patterns. A gateway skips keys that it does not know.
 //!
 //! | key | value |
 //! |---|---|
 //! | `format` | the format that a gateway must know to forward writes; 1 if there is none |
 //! | `module/..`, `module-piece/..` | a deployment and its file, as [hosts](ModuleRecords) store them |
+//! | `pattern/NAME/EXPRESSION` | a pattern for future topics, as hosts store it; a topic's own rules and keys come first |
 //! | `rule/TOPIC/NAME` | a number by which the rules of the topic are sorted |
 //! | `config/TOPIC/KEY` | the text of another config: `produce.module`, or the key of a module |
 //! | `slot/SLOT` | the id of the broker in this slot |
@@ -23,6 +24,9 @@ use verbatim_switch::{Entry, Settings};
 
 use crate::brokers::Slots;
 
+/// The latest format.
+pub(crate) const FORMAT: u32 = 2;
+
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) modules: ModuleRecords,
@@ -38,6 +42,9 @@ pub(crate) struct Report {
     pub(crate) address: String,
     /// The deployed modules that it does not have in service.
     pub(crate) missing: BTreeMap<String, Missing>,
+    /// The latest format that it knows; 0 for format 1.
+    #[serde(default)]
+    pub(crate) format: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,14 +77,15 @@ impl Table {
 
     fn apply(&mut self, (key, value): Entry) {
         match (key.split('/').next().unwrap_or_default(), value) {
-            ("module" | "module-piece", value) => self.modules.apply((key, value)),
+            ("module" | "module-piece" | "pattern", value) => self.modules.apply((key, value)),
             (_, Some(value)) => drop(self.values.insert(key, value)),
             (_, None) => drop(self.values.remove(&key)),
         }
     }
 
     pub(crate) fn has_known_format(&self) -> bool {
-        self.values.get("format").is_none_or(|format| format == "1")
+        self.values.get("format").is_none_or(|format| format == "1" || format == "2")
+            && self.modules.patterns.unreadable().is_none()
     }
 
     /// Returns the records whose keys have this beginning, without it.
@@ -88,7 +96,7 @@ impl Table {
         })
     }
 
-    /// Returns the topics that select a module, with their configs as a host would have them.
+    /// Returns the topics with records, and their configs as a host would have them, without those of patterns.
     pub(crate) fn topics(&self) -> BTreeMap<String, Properties> {
         let mut topics = BTreeMap::new();
         for (topic, _) in
@@ -111,15 +119,38 @@ impl Table {
 
     /// Returns the records that give a topic these configs. New rules follow the others.
     pub(crate) fn changing(&self, topic: &str, after: &Properties) -> Vec<Entry> {
+        let of_rules = format!("rule/{topic}/");
+        let places: BTreeMap<&str, i64> =
+            self.under(&of_rules).filter_map(|(name, place)| Some((name, place.parse().ok()?))).collect();
+        // After a switch, the revision can be below the places that another cluster has given.
+        let next = places.values().map(|place| place.saturating_add(1)).fold(self.revision, i64::max);
         let records = |properties: &Properties| {
-            let rules =
-                rules(properties).map(|name| (format!("rule/{topic}/{name}"), self.revision.to_string()));
+            let rules = rules(properties).zip(0..).map(|(name, index)| {
+                let place = places.get(name).copied().unwrap_or(next.saturating_add(index));
+                (format!("{of_rules}{name}"), place.to_string())
+            });
             let configs = properties.iter().filter(|(key, _)| *key != RULES);
             rules
                 .chain(configs.map(|(key, value)| (format!("config/{topic}/{key}"), value.clone())))
                 .collect()
         };
         difference(records(&self.properties(topic)), records(after))
+    }
+
+    /// Returns the configs of a topic with those of the patterns.
+    pub(crate) fn covered(&self, topic: &str) -> Properties {
+        let mut properties = self.properties(topic);
+        // The rules refuse the writes to a topic with two admission modules, and commands must be able to correct that.
+        _ = self.modules.patterns.cover(topic, &mut properties);
+        properties
+    }
+
+    /// Returns the records that change patterns. While there are any, gateways that would skip them must forward no writes.
+    pub(crate) fn changing_patterns(&self, entries: &[Entry]) -> Vec<Entry> {
+        match self.modules.patterns.with(entries).is_empty() {
+            true => [entries, &[("format".to_owned(), None)]].concat(),
+            false => [&[("format".to_owned(), Some(FORMAT.to_string().into()))], entries].concat(),
+        }
     }
 
     pub(crate) fn slots(&self) -> Slots {
@@ -187,7 +218,25 @@ mod tests {
         let missing = Vec::from_iter(table.registrations().flat_map(|one| one.report.missing.into_values()));
         assert_eq!(missing, [Missing::Loading, Missing::Failed("too large".to_owned())]);
         assert!(table.has_known_format());
-        write(&mut table, vec![("format".to_owned(), Some("2".into()))]);
+        write(&mut table, vec![("format".to_owned(), Some("3".into()))]);
+        assert!(!table.has_known_format());
+    }
+
+    #[test]
+    fn the_kept_patterns_are_read_whole_and_need_their_format() {
+        let lines =
+            include_str!("../../../tests/kept/gateway-2.txt").lines().filter_map(|line| line.split_once(' '));
+        let mut table = Table::default();
+        write(&mut table, lines.map(|(key, value)| (key.to_owned(), Some(value.into()))).collect());
+        let covered = table.covered("orders.new");
+        assert_eq!(covered, map(&[(RULES, "own,suffix,has-id"), ("suffix.suffix", "!")]));
+        assert!(["orders.raw", "orders.old", "other"].iter().all(|topic| table.covered(topic).is_empty()));
+        assert!(table.has_known_format() && table.registrations().map(|one| one.report.format).eq([2]));
+        let (own, ends) = (table.changing("orders.new", &covered), table.modules.patterns.iter());
+        let ends = table.changing_patterns(&Vec::from_iter(ends.map(|pattern| (pattern.key(), None))));
+        write(&mut table, [own, ends].concat());
+        assert!(table.properties("orders.new") == covered && !table.values.contains_key("format"));
+        write(&mut table, vec![("pattern/a/b".to_owned(), Some("{}".into()))]);
         assert!(!table.has_known_format());
     }
 }

@@ -1,16 +1,18 @@
 //! Adds a module to a running host or replaces it, applies it to topics, and removes it.
 
+mod future;
 mod selection;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
+use verbatim_broker::patterns::{Expression, Scope};
 use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_broker::{Distribution, ModuleUsage};
 use verbatim_engine::{Bound, Misconfigured, Module};
 use verbatim_harness::{Shipped, Subject};
-use verbatim_protocol::names::first_of;
+use verbatim_protocol::names::{first_of, is_topic_name};
 
 use super::service::{Origin, distribute, is_distributed};
 use super::status::Served;
@@ -35,6 +37,9 @@ pub struct Deployment<'a> {
     pub name: Option<String>,
     /// The topics that select it afterwards, in addition to those that do already.
     pub topics: Vec<String>,
+    /// The topics that select it when they are created.
+    #[doc(hidden)]
+    pub future: Scope,
     /// Keys of the module to set on these topics.
     pub keys: Vec<(String, String)>,
     /// Lets a new version judge live requests for this period first.
@@ -53,6 +58,7 @@ impl<'a> Deployment<'a> {
             module,
             name: None,
             topics: Vec::new(),
+            future: Scope::default(),
             keys: Vec::new(),
             shadow: None,
             dry_run: false,
@@ -100,6 +106,9 @@ pub enum DeployError {
         "the topics select the module, but it was replaced or removed meanwhile: see `verbatim module history`, name=`{0}`"
     )]
     Replaced(String),
+    /// The patterns for future topics could not be changed. The module may be in service.
+    #[error("the patterns for future topics could not be changed: correct this and repeat the command: {0}")]
+    Patterns(String),
     /// The module is in service, but a topic could not be changed.
     #[error(
         "the module is in service, but only {changed} of the topics were changed: correct this and repeat the command, topic=`{topic}`: {reason}"
@@ -133,13 +142,16 @@ impl Modules {
         let module = Module::load(&self.engine, deployment.module).map_err(SwapError::from)?;
         let name = deployment.name.as_ref().unwrap_or(&module.inspect().description.name).as_str();
         let _deploying = try_lock(&self.deploying, name)?;
-        let selection = Selection::adding(name, &module, self, deployment, topics)?;
+        let mut selection = Selection::adding(name, &module, self, deployment, topics)?;
+        if let Some(site) = topics.site().filter(|_| selection.changes_patterns()) {
+            site.check_releases(deployment.dry_run, requester).map_err(DeployError::Patterns)?;
+        }
         let cluster = topics.host().filter(|host| host.is_in_cluster()).map(ModuleUsage::of_cluster);
         let on_all_hosts = topics.site().is_some_and(Site::is_in_cluster);
         let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
         let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
         let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
-        self.try_on(&selection.topics, &swap, &module, context)?;
+        self.try_on(&selection.checked(), &swap, &module, context)?;
         let is_other = self.get(name).is_some_and(|named| named.slot.current().digest() != module.digest());
         let found = if is_other {
             if shadow.is_some() && selection.changes_configs() {
@@ -155,12 +167,13 @@ impl Modules {
             let subject = Subject::module(&module).with_keys(selection.keys());
             self.introduce(&swap, (&module, &subject), on_all_hosts, context).map(|()| None)?
         };
+        let future = future::described("and covers", name, &selection.patterns(topics));
         let text = if dry_run {
             let mut all = selection::users(name, context.0);
             all.extend(deployment.topics.iter().cloned());
             let judged = Judged { topics: all.len(), normal: Vec::from_iter(all), ..Judged::default() };
             format!(
-                "{name}: {} can be deployed, and would judge {judged}; nothing was changed",
+                "{name}: {} can be deployed, and would judge {judged}{future}; nothing was changed",
                 described(&module)
             )
         } else {
@@ -169,7 +182,11 @@ impl Modules {
             if self.get(name).is_none_or(|named| named.slot.current().digest() != module.digest()) {
                 return Err(DeployError::Replaced(name.to_owned()));
             }
-            format!("{name}: {} is in service; it judges {}", described(&module), Judged::by(name, context.0))
+            format!(
+                "{name}: {} is in service; it judges {}{future}",
+                described(&module),
+                Judged::by(name, context.0)
+            )
         };
         Ok(Deployed { shadow: found, ..self.result(name, &deployment.topics, text) })
     }
@@ -197,7 +214,7 @@ impl Modules {
     }
 
     /// Takes a module off these topics, and deletes its keys there. Without topics, removes the module, which no topic may
-    /// select any longer, from all hosts. Blocks the thread.
+    /// select any longer, from all hosts. No pattern covers these topics afterwards. Blocks the thread.
     ///
     /// # Errors
     /// Returns the first problem. A module that the host was started with cannot be removed.
@@ -221,22 +238,15 @@ impl Modules {
         topics: &dyn Topics,
         requester: &dyn Requester,
     ) -> Result<Deployed, DeployError> {
-        let _deploying = try_lock(&self.deploying, name)?;
-        let users = selection::users(name, topics);
         if !from.is_empty() {
-            let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
-            let selection = Selection::removing(name, &from, self, topics)?;
-            let named = first_of(&from, from.len());
-            let text = if dry_run {
-                selection.validate()?;
-                format!("{name}: it would no longer judge {named}; nothing was changed")
-            } else {
-                selection.apply()?;
-                selection.confirm(name, (topics, requester))?;
-                format!("{name}: it no longer judges {named}")
-            };
-            return Ok(self.result(name, &from, text));
+            let names =
+                from.iter().filter(|topic| is_topic_name(topic)).map(|topic| Expression::exactly(topic));
+            let scope = Scope { topics: names.collect(), exclude: Vec::new() };
+            return self.take_off(name, (from, &scope), dry_run, topics, requester);
         }
+        let _deploying = try_lock(&self.deploying, name)?;
+        let mut users = selection::users(name, topics);
+        users.extend(crate::topics::future(name, topics).into_keys());
         let is_distributed = is_distributed(name, topics);
         let is_stored = self.store.deployed().iter().any(|(deployed, _)| deployed == name);
         let named = self.get(name);
@@ -266,6 +276,35 @@ impl Modules {
         };
         removed.map_err(SwapError::from)?;
         Ok(self.result(name, &[], text))
+    }
+
+    /// Takes a module off these topics, and off the future ones of a scope.
+    #[doc(hidden)]
+    pub fn take_off(
+        &self,
+        name: &str,
+        (from, scope): (&[String], &Scope),
+        dry_run: bool,
+        topics: &dyn Topics,
+        requester: &dyn Requester,
+    ) -> Result<Deployed, DeployError> {
+        let _deploying = try_lock(&self.deploying, name)?;
+        let users = selection::users(name, topics);
+        let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
+        let mut selection = Selection::removing(name, (&from, scope), self, topics)?;
+        let existing = (!from.is_empty()).then(|| first_of(&from, from.len()));
+        let later = selection.changes_patterns().then(|| format!("future topics that match `{scope}`"));
+        let named = Vec::from_iter(existing.into_iter().chain(later)).join(", or ");
+        let left = future::described("but still covers", name, &selection.patterns(topics));
+        let text = if dry_run {
+            selection.validate()?;
+            format!("{name}: it would no longer judge {named}{left}; nothing was changed")
+        } else {
+            selection.apply()?;
+            selection.confirm(name, (topics, requester))?;
+            format!("{name}: it no longer judges {named}{left}")
+        };
+        Ok(self.result(name, &from, text))
     }
 
     fn result(&self, name: &str, topics: &[String], text: String) -> Deployed {

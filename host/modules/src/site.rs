@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use verbatim_broker::patterns::{Entry, Patterns};
 use verbatim_broker::{Distribution, ModuleUsage, Previous};
 use verbatim_engine::Module;
 
@@ -40,6 +41,19 @@ pub trait Site {
     fn forwards(&self) -> bool {
         false
     }
+
+    fn patterns(&self) -> Patterns {
+        Patterns::default()
+    }
+
+    /// Checks that all hosts or gateways would apply a pattern.
+    fn check_releases(&self, _dry_run: bool, _: &dyn Requester) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn keep_patterns(&self, _: &[Entry]) -> Result<(), String> {
+        Err("patterns cannot be kept here".to_owned())
+    }
 }
 
 impl Site for ModuleUsage {
@@ -70,6 +84,18 @@ impl Site for ModuleUsage {
 
     fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {
         Self::alter(self, topic, move |properties| edit(properties), validate_only)
+    }
+
+    fn patterns(&self) -> Patterns {
+        Self::patterns(self)
+    }
+
+    fn check_releases(&self, _: bool, _: &dyn Requester) -> Result<(), String> {
+        Self::check_releases(self)
+    }
+
+    fn keep_patterns(&self, entries: &[Entry]) -> Result<(), String> {
+        Self::keep_patterns(self, entries.to_vec())
     }
 
     fn previous(&self, name: &str) -> Result<Previous, StoreError> {

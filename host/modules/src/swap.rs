@@ -158,10 +158,7 @@ impl Modules {
         requester.report(format!("{} uses contract {version}", described(&module)));
         suits(&module)?;
         // A rule may judge no record without keys.
-        let keys = module
-            .is_rule()
-            .then(|| topics.keys(swap.name, &module.inspect().description.name).pop())
-            .flatten();
+        let keys = module.is_rule().then(|| topics::keys(swap.name, &module, topics).pop()).flatten();
         let subject = Subject::module(&module).with_keys(keys.into_iter().flat_map(|keys| keys.read));
         for suite in [Some(Shipped::Contract), swap.kafka.then_some(Shipped::Kafka)].into_iter().flatten() {
             step.check_requester()?;
@@ -170,6 +167,7 @@ impl Modules {
         if module.is_rule() {
             let mut configs = topics.configs();
             configs.retain(|_, properties| selects(properties, swap.name));
+            configs.extend(topics::future(swap.name, topics));
             self.try_on(&configs, swap, &module, (topics, requester))?;
         }
         let Some(bound) = swap.shadow else { return Ok((module, None)) };

@@ -5,12 +5,13 @@ use std::fmt;
 use std::net::IpAddr;
 
 use serde::Serialize;
-use verbatim_broker::{MirrorClient, ModuleUsage, TopicKeys};
+use verbatim_broker::patterns::{Pattern, Patterns};
+use verbatim_broker::{MirrorClient, ModuleUsage, TopicKeys, module_keys};
 use verbatim_engine::{LoadError, Module};
 use verbatim_protocol::names::first_of;
 
 use super::SwapError;
-use crate::site::Site;
+use crate::site::{Properties, Site};
 use crate::store::described;
 
 /// Provides the topics of a host that select a module.
@@ -169,7 +170,10 @@ pub(super) fn judges_modes(name: &str, module: &Module, topics: &dyn Topics) -> 
         if judges(module, exact) {
             continue;
         }
-        let choosing = topics.of_mode(name, exact);
+        let mut choosing = topics.of_mode(name, exact);
+        if topics.site().and_then(mode_of_future) == Some((exact, mode)) {
+            choosing.extend(future(name, topics).into_keys());
+        }
         if !choosing.is_empty() {
             let (name, described, topics) =
                 (name.to_owned(), described(module), first_of(&choosing, choosing.len()));
@@ -177,6 +181,33 @@ pub(super) fn judges_modes(name: &str, module: &Module, topics: &dyn Topics) -> 
         }
     }
     Ok(())
+}
+
+/// Returns true and `exact` if all future topics are exact, and the opposite if none is. A standalone host has both kinds.
+pub(super) fn mode_of_future(site: &dyn Site) -> Option<(bool, &'static str)> {
+    site.is_in_cluster().then(|| if site.forwards() { (false, "normal") } else { (true, "exact") })
+}
+
+pub(super) fn patterns(topics: &dyn Topics) -> Patterns {
+    topics.site().map(Site::patterns).unwrap_or_default()
+}
+
+/// Returns the patterns of a module as topics, so that each check of these covers them.
+pub(super) fn future(name: &str, topics: &dyn Topics) -> BTreeMap<String, Properties> {
+    patterns(topics).of(name).map(Pattern::as_topic).collect()
+}
+
+/// Returns the keys that a module would get under this name, from topics and from patterns.
+pub(super) fn keys(name: &str, module: &Module, topics: &dyn Topics) -> Vec<TopicKeys> {
+    let (described, patterns) = (&module.inspect().description.name, patterns(topics));
+    let future =
+        patterns.of(name).filter(|pattern| pattern.is_rule || !pattern.keys.is_empty()).map(|pattern| {
+            let read = module_keys(&pattern.keys, &BTreeMap::new(), described);
+            let unread =
+                pattern.keys.keys().filter(|key| read.iter().all(|(own, _)| own != *key)).cloned().collect();
+            TopicKeys { topic: pattern.as_topic().0, read, unread }
+        });
+    topics.keys(name, described).into_iter().chain(future).collect()
 }
 
 /// Returns true if the module judges exact topics or normal topics, respectively.
@@ -188,7 +219,7 @@ pub(super) fn judges(module: &Module, exact: bool) -> bool {
 /// Checks that a module reads and accepts the keys of the topics that select it. Otherwise, the data protected by
 /// these keys would be stored unprotected, so the broker refuses writes to such topics.
 pub(super) fn takes_keys(name: &str, module: &Module, topics: &dyn Topics) -> Result<(), SwapError> {
-    let all = topics.keys(name, &module.inspect().description.name);
+    let all = keys(name, module, topics);
     let unread: Vec<&TopicKeys> = all.iter().filter(|topic| !topic.unread.is_empty()).collect();
     if let Some(key) = unread.first().and_then(|topic| topic.unread.first()) {
         let topics: Vec<String> = unread.iter().map(|topic| topic.topic.clone()).collect();

@@ -43,6 +43,15 @@ pub(crate) fn require_ids(gateway: &Gateway, topics: &[&str]) -> anyhow::Result<
     gateway.module(&["deploy", &rule.to_string_lossy(), "--topics", &topics.join(",")])?.success().map(drop)
 }
 
+/// Does the same for the topics that match a pattern, now or later.
+pub(crate) fn require_future_ids(gateway: &Gateway, pattern: &str) -> anyhow::Result<()> {
+    let rule = workspace().join("tests/modules/kept/has-id.wasm");
+    gateway
+        .module(&["deploy", &rule.to_string_lossy(), "--topics", pattern, "--future-topics"])?
+        .success()
+        .map(drop)
+}
+
 /// Returns a stored value as it was sent, and the generation that has judged it.
 pub(super) fn judged(stored: &str) -> Option<(&str, u32)> {
     let (value, generation) = stored.rsplit_once('#')?;

@@ -2,7 +2,7 @@
 
 use super::{RULED, Site, client};
 use crate::gateway::wire::{Wire, produce};
-use crate::gateway_faults::rules::require_ids;
+use crate::gateway_faults::rules::{require_future_ids, require_ids};
 use crate::gateway_faults::site::eventually;
 use crate::gateway_outages::traffic::check_rule;
 use anyhow::{Context as _, ensure};
@@ -21,13 +21,15 @@ pub(super) fn a_failover_keeps_the_rules(site: &mut Site) -> anyhow::Result<()> 
     Gateway::start(&site.new.bootstrap(), &[])?.stop()?;
     client(&site.old)?.create(LATER)?;
     require_ids(&site.gateway, &[LATER])?;
+    require_future_ids(&site.gateway, "fresh.*")?;
     site.gateway.stop()?;
     site.old.freeze(1, true)?;
     let started = Gateway::start(&site.new.bootstrap(), &[]);
     site.old.freeze(1, false)?;
     let mut at_new = started?;
     client(&site.new)?.create(LATER)?;
-    [RULED, LATER].into_iter().try_for_each(|topic| check_rule(&at_new, topic))?;
+    client(&site.new)?.create("fresh-after-loss")?;
+    [RULED, LATER, "fresh-after-loss"].into_iter().try_for_each(|topic| check_rule(&at_new, topic))?;
     ensure!(at_new.log().contains("now has those that the gateways of another cluster"), at_new.log());
     // A removed rule must not come back from the copy.
     at_new.module(&["remove", "has-id", "--topics", &format!("{RULED},{LATER}")])?.success()?;

@@ -111,7 +111,8 @@ pub(super) fn a_topic_that_has_stayed_is_not_created(site: &mut Site) -> anyhow:
     let direct = &mut Wire::connect(address(&site.new)?)?;
     ensure!(codes(direct, &[STAYED], false)?.into_values().eq([UNKNOWN]), "it was created");
     ensure!(site.gateway.get("/status.json")?.1.contains("has stayed at the cluster"));
-    check_rule(&site.gateway, RULED)?;
+    // The pattern for the new topic has outlasted the losses and the switch.
+    [RULED, "fresh"].into_iter().try_for_each(|topic| check_rule(&site.gateway, topic))?;
 
     // A restarted gateway also learns of a topic that the former cluster has got since.
     client(&site.old)?.create("late")?;

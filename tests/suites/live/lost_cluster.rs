@@ -3,7 +3,7 @@
 use super::faults::stopped_at;
 use super::ledger;
 use super::runbooks::{fail_over, replacements, wait_for_status};
-use crate::gateway_faults::rules::require_ids;
+use crate::gateway_faults::rules::{require_future_ids, require_ids};
 use crate::runbooks::page::{Page, shell};
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -167,13 +167,14 @@ fn neither_a_restart_nor_an_outdated_copy_of_the_rules_hides_anything() -> anyho
         }
         // This also takes longer than the gateways need to learn the ends.
         site.clusters.new.kafka.freeze(1, true)?;
-        require_ids(&site.gateways[0], &[INPUT])?;
+        require_future_ids(&site.gateways[0], INPUT)?;
         site.clusters.old.kafka.kill(1)?;
         site.clusters.new.kafka.freeze(1, false)?;
         page.section("2. Promote the copies")?.follow()?;
         let lost = lost_offsets(site, site.clusters.old.bootstrap())?;
         ensure!(lost.iter().map(|lost| Some(lost.end)).eq(ends), "{lost:?} instead of {ends:?}");
         wait_for_status(site, "switches", &json!(1))?;
+        wait_for_status(site, "patterns/first/0/topics", &json!(INPUT))?;
         super::round_trips::rule_judges(site)
     })
 }

@@ -99,7 +99,7 @@ fn only_a_host_with_the_version_leads(
 }
 
 /// Starts a host, and waits until it has joined the cluster.
-fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
+pub(super) fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
     let host = home.start()?;
     wait_for("control socket", PATIENCE, || {
         Ok(folder.at(&host, &["status"])?.status.success().then_some(()))

@@ -14,9 +14,9 @@ pub(crate) type Format = (&'static str, u32);
 /// # Errors
 /// Fails if neither is usable, if a file cannot be read or written, or if it was written by a newer version.
 pub(crate) fn read(io: &dyn Io, path: &Path, format: Format) -> Result<Option<Vec<u8>>, LogError> {
-    let read = |path: &Path| Ok(read_checked(io, path, format.0, format.1)?.map(|(_, content)| content));
-    let content = match (read(path), read(&copy_of(path))) {
-        (Ok(Some(content)), Ok(Some(copy))) if content == copy => return Ok(Some(content)),
+    let read = |path: &Path| read_checked(io, path, format.0, format.1);
+    let (version, content) = match (read(path), read(&copy_of(path))) {
+        (Ok(Some(content)), Ok(Some(copy))) if content == copy => return Ok(Some(content.1)),
         // After a crash between the two writes, the copy contains a change that was never acknowledged.
         (Ok(Some(content)), _) => content,
         (first @ (Ok(None) | Err(LogError::Corrupt { .. })), Ok(Some(copy))) => {
@@ -25,10 +25,10 @@ pub(crate) fn read(io: &dyn Io, path: &Path, format: Format) -> Result<Option<Ve
             tracing::error!(problem, file = %path.display(), "a file is restored from its copy");
             copy
         }
-        (Ok(None), copy) => return copy,
+        (Ok(None), copy) => return copy.map(|_| None),
         (Err(error), _) => return Err(error),
     };
-    replace(io, path, format, &content)?;
+    replace(io, path, (format.0, version), &content)?;
     Ok(Some(content))
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use verbatim_log::Io;
 
+use super::patterns::Pattern;
 use super::topic_config::TopicConfig;
 use super::values::{Values, text};
 use super::{
@@ -26,6 +27,9 @@ struct Stored {
     producer_id_prefix: u32,
     producer_id_next: u32,
     topics: Vec<StoredTopic>,
+    /// Missing in version 1.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    patterns: Vec<Pattern>,
     /// Missing in files of versions without quotas.
     #[serde(default)]
     client_quotas: Vec<StoredRate>,
@@ -58,7 +62,9 @@ struct StoredTopic {
 }
 
 pub(super) fn store(io: &dyn Io, path: &Path, snapshot: &Snapshot) -> Result<(), CatalogueError> {
-    Ok(duplicated::replace(io, path, FORMAT, &encode(path, snapshot)?)?)
+    // Earlier releases can open the file, unless they would ignore its patterns.
+    let format = if snapshot.patterns.is_empty() { (FORMAT.0, 1) } else { FORMAT };
+    Ok(duplicated::replace(io, path, format, &encode(path, snapshot)?)?)
 }
 
 pub(super) fn encode(path: &Path, snapshot: &Snapshot) -> Result<Vec<u8>, CatalogueError> {
@@ -70,6 +76,7 @@ pub(super) fn encode(path: &Path, snapshot: &Snapshot) -> Result<Vec<u8>, Catalo
         producer_id_prefix: snapshot.producer_prefix,
         producer_id_next: snapshot.producer_next,
         topics: snapshot.topics.values().map(|topic| stored_topic(topic)).collect(),
+        patterns: snapshot.patterns.iter().cloned().collect(),
         client_quotas: own.map(|own| own.quotas.to_stored()).unwrap_or_default(),
         acls: own.map(|own| own.acls.iter().collect()).unwrap_or_default(),
         users: own.map(|own| own.users.to_stored()).unwrap_or_default(),
@@ -128,6 +135,7 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
         producer_next: stored.producer_id_next,
         topics: BTreeMap::new(),
         ids: HashMap::new(),
+        patterns: stored.patterns.into_iter().collect(),
         quotas: Rates::from_stored(stored.client_quotas),
         acls: Arc::new(Acls::from_iter(stored.acls)),
         users: Arc::new(users),

@@ -26,7 +26,7 @@ pub enum MembershipError {
     Join(#[from] JoinError),
     /// The data folder contains topics of a standalone host.
     #[error(
-        "the data folder contains topics of a standalone host, which cannot move into a cluster; join with an empty data \
+        "the data folder contains topics of a standalone host, or patterns for them, which cannot move into a cluster; join with an empty data \
          folder, and mirror the topics into it from this host or from their source, data=`{0}`"
     )]
     Standalone(String),
@@ -93,7 +93,7 @@ fn application<'a>(
     if config.flush != FlushPolicy::Always {
         return Err(MembershipError::Flush);
     }
-    if snapshot.membership.is_none() && !snapshot.topics.is_empty() {
+    if snapshot.membership.is_none() && !(snapshot.topics.is_empty() && snapshot.patterns.is_empty()) {
         return Err(MembershipError::Standalone(config.data.display().to_string()));
     }
     let before = snapshot.membership.clone();

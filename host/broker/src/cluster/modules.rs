@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use verbatim_engine::Stamp;
 
 pub(crate) use self::loader::Loader;
-use super::records::Deployed;
 use super::records::modules::{Distribution, Previous};
+use super::records::{Deployed, format_mark};
 use super::{Cluster, replicas};
+use crate::catalogue::patterns::{Entry, Patterns};
 use crate::errors::ApiError;
 
 /// The time limit for all running hosts to load a module, which includes its compilation.
@@ -24,6 +25,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 impl Deployed {
     pub(crate) fn previous(&self, name: &str) -> Previous {
         self.records().previous(name)
+    }
+
+    pub(crate) fn patterns(&self) -> Patterns {
+        self.records().patterns.clone()
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -56,6 +61,23 @@ impl Cluster {
     /// Returns the names of the deployed modules that this host has failed to load.
     pub(crate) fn failed_modules(&self) -> BTreeSet<String> {
         self.failed_modules.borrow().clone()
+    }
+
+    /// Checks that no host, running or not, is of a release that knows no patterns.
+    pub(crate) fn check_releases(&self) -> Result<(), String> {
+        let image = self.member.image();
+        let is_earlier = |node: &&i32| replicas::is_host(&image, **node) && !image.knows_patterns(**node);
+        match Vec::from_iter(image.brokers.keys().filter(is_earlier)).as_slice() {
+            [] => Ok(()),
+            nodes => Err(format!(
+                "the hosts {nodes:?} run an earlier release, which cannot cover future topics: upgrade and start them first, or let them leave"
+            )),
+        }
+    }
+
+    pub(crate) async fn keep_patterns(&self, entries: &[Entry]) -> Result<(), ApiError> {
+        self.check_records()?;
+        self.records.write_modules(&[&[format_mark()], entries].concat()).await
     }
 
     /// Records a change of a module, and waits until the running hosts have followed. Returns the stopped ones.

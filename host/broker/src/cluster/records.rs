@@ -25,6 +25,7 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
+pub(super) use self::format::format_mark;
 pub(crate) use self::format::{Change, Records, TOPIC};
 use self::format::{Known, batches, parse, unreadable};
 use self::modules::{Entry, ModuleRecords};

@@ -40,9 +40,9 @@ impl Topics {
     ) -> Vec<Result<Topic, ApiError>> {
         let locks = self.lock_all(new.iter().map(|new| new.name.as_str()).collect()).await;
         let (mut draft, mut copies) = (Snapshot::clone(&self.catalogue.snapshot()), Vec::new());
-        let mut results = Vec::new();
+        let (mut results, mut asked) = (Vec::new(), Vec::new());
         for (new, lock) in new.into_iter().zip(&locks) {
-            let replicas = new.replicas;
+            let (replicas, values) = (new.replicas, new.values.clone());
             let prepared = match lock.as_ref().map_err(Clone::clone).and_then(|_| self.check_room(cluster)) {
                 Ok(()) => self.prepare(&draft, new, validate_only).await,
                 Err(error) => Err(error),
@@ -50,6 +50,7 @@ impl Topics {
             if let Ok(topic) = &prepared {
                 draft.put(topic.clone());
                 copies.push((topic.clone(), replicas));
+                asked.push(values);
             }
             results.push(prepared);
         }
@@ -57,8 +58,13 @@ impl Topics {
             return results;
         }
         let ids = cluster.create(&copies).await;
-        for (result, id) in results.iter_mut().filter(|result| result.is_ok()).zip(ids) {
+        for ((result, id), asked) in results.iter_mut().filter(|result| result.is_ok()).zip(ids).zip(asked) {
             *result = id.and_then(|id| result.clone().map(|topic| Topic { id, ..topic }));
+            let Ok(topic) = result.clone() else { continue };
+            *result = self.cover_recorded(cluster, &topic, asked).await;
+            if result.is_err() {
+                undo(cluster, &topic).await;
+            }
         }
         let created: Vec<Arc<Topic>> = results.iter().flatten().cloned().map(Arc::new).collect();
         let opened = self.open_new(&created).await;
@@ -74,10 +80,7 @@ impl Topics {
                 );
                 continue;
             };
-            // Another host can then create the copy. The reconciler removes the remains, or stores it later.
-            if let Err(left) = cluster.delete(topic.id).await {
-                tracing::warn!(topic = topic.name, error = %left, "a copy that this host cannot store remains in the cluster");
-            }
+            undo(cluster, topic).await;
             *result = Err(error);
         }
         results
@@ -167,5 +170,12 @@ impl Topics {
             draft.incomplete.extend(ids);
             Ok(())
         })
+    }
+}
+
+/// Deletes a copy whose creation has failed, so that another host can create it. The reconciler removes the remains, or stores it later.
+async fn undo(cluster: &Cluster, topic: &Topic) {
+    if let Err(left) = cluster.delete(topic.id).await {
+        tracing::warn!(topic = topic.name, error = %left, "a copy that this host cannot store remains in the cluster");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::modules::check_selection;
 use super::{Change, ModuleUsage, Topics};
+use crate::catalogue::patterns::{Entry, Patterns};
 use crate::catalogue::values::{ConfigChange, Values};
 use crate::cluster::{CopyRecord, Distribution, Previous};
 use crate::errors::ApiError;
@@ -51,6 +52,24 @@ impl ModuleUsage {
                 None => topics.alter_elsewhere(change, edit).await,
             }
         })
+    }
+
+    #[doc(hidden)]
+    pub fn patterns(&self) -> Patterns {
+        self.host.upgrade().map(|topics| topics.patterns()).unwrap_or_default()
+    }
+
+    /// Checks that all hosts of the cluster would apply a pattern.
+    #[doc(hidden)]
+    pub fn check_releases(&self) -> Result<(), String> {
+        let cluster = self.host.upgrade().and_then(|topics| topics.cluster.clone());
+        cluster.map_or(Ok(()), |cluster| cluster.check_releases())
+    }
+
+    /// Changes the patterns of the host, or of all hosts of its cluster. Blocks the thread.
+    #[doc(hidden)]
+    pub fn keep_patterns(&self, entries: Vec<Entry>) -> Result<(), String> {
+        self.wait_for(&|| true, |topics| async move { topics.keep_patterns(&entries).await })
     }
 
     /// Returns true if the host has joined a cluster.

@@ -59,9 +59,9 @@ async fn a_folder_in_use_or_of_a_newer_version_is_refused_by_name() {
     let _left = host.stop().await;
     let (_, content) =
         folder::read_checked(&DiskIo, &data.join("catalogue"), "catalogue", 1).unwrap().unwrap();
-    folder::atomic_replace(&DiskIo, &data.join("catalogue"), "catalogue", 2, &content).unwrap();
+    folder::atomic_replace(&DiskIo, &data.join("catalogue"), "catalogue", 3, &content).unwrap();
     let newer = start(&data).await.err().unwrap();
-    assert!(newer.contains("version 2"), "{newer}");
+    assert!(newer.contains("version 3"), "{newer}");
 }
 
 async fn start(data: &Path) -> Result<Broker, String> {

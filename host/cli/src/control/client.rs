@@ -144,6 +144,11 @@ fn exchange(
                 Response::Progress(text) => progress(&text),
                 Response::Done(value) => return Ok(value),
                 Response::Failed(text) => bail!(text),
+                Response::Wrong(text) if text.starts_with("invalid request: unknown field") => {
+                    let remedy =
+                        "the host or gateway runs an earlier release, which lacks an option: upgrade it";
+                    return Err(Usage(format!("{remedy}: {text}")).into());
+                }
                 Response::Wrong(text) => return Err(Usage(text).into()),
             }
         } else {

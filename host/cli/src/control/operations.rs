@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use verbatim_mirror::inventory::Note;
-use verbatim_mirror::selection::Selection;
+use verbatim_broker::patterns::{Pattern, Patterns};
+use verbatim_modules::site::Site;
 use verbatim_modules::{
-    Bound, DeployError, Deployed, Deployment, Modules, Requester, Swap, SwapError, Topics,
+    Bound, DeployError, Deployed, Deployment, Modules, Requester, Status, Swap, SwapError, Topics,
 };
 use verbatim_monitor::Health;
 
-use super::super::values;
+use super::selection::{Future, select};
 use super::server::Handler;
 use super::{Operation, Response};
 
@@ -33,6 +33,7 @@ pub(crate) fn handler(
 pub(crate) fn of_gateway(
     modules: Arc<Modules>,
     topics: impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + 'static,
+    patterns: impl Fn() -> Patterns + Send + Sync + 'static,
     readiness: impl Fn() -> Health + Send + Sync + 'static,
 ) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
@@ -40,7 +41,7 @@ pub(crate) fn of_gateway(
             let Health { is_good, text, .. } = readiness();
             done((is_good, text))
         }
-        Operation::Status => done(modules.status()),
+        Operation::Status => status(&modules, &patterns()),
         Operation::History { name } => ended(modules.history(&name)),
         ask => match topics() {
             Ok(topics) => perform(&modules, &*topics, ask, &module, requester),
@@ -61,7 +62,7 @@ fn perform(
             Response::Wrong("only a host can leave a cluster".to_owned())
         }
         Operation::Readiness => Response::Wrong("only a gateway reports its readiness here".to_owned()),
-        Operation::Status => done(modules.status()),
+        Operation::Status => status(modules, &choosing.site().map(Site::patterns).unwrap_or_default()),
         Operation::History { name } => ended(modules.history(&name)),
         Operation::Rollback { name, force, dry_run } => {
             ended(modules.roll_back_or_check(&name, force, dry_run, choosing, requester))
@@ -70,23 +71,31 @@ fn perform(
             let swap = Swap { name: &name, module, kafka, shadow: shadow.map(bound), dry_run, force };
             ended(modules.swap(&swap, choosing, requester))
         }
-        Operation::Deploy { name, topics, exclude, config, shadow, dry_run, force, .. } => {
-            deployed(select(&topics, &exclude, choosing, requester).and_then(|topics| {
-                if !topics.is_empty() && choosing.site().is_some_and(|site| site.forwards()) {
-                    requester
-                        .report("note: repeat this command for topics that are created later".to_owned());
+        Operation::Deploy {
+            name, topics, exclude, future_topics, config, shadow, dry_run, force, ..
+        } => {
+            let future = if future_topics { Future::Covered } else { Future::Ignored };
+            let site = choosing.site().filter(|_| !topics.is_empty());
+            deployed(select((&topics, &exclude), future, choosing, requester).and_then(|(topics, scope)| {
+                if let Some(note) = site.and_then(|site| note_on_future(future_topics, site)) {
+                    requester.report(note.to_owned());
                 }
                 let mut deployment = Deployment::new(module);
-                (deployment.name, deployment.topics, deployment.keys) = (name, topics, config);
+                (deployment.name, deployment.keys) = (name, config);
+                (deployment.topics, deployment.future) = (topics, scope);
                 (deployment.shadow, deployment.dry_run, deployment.force) =
                     (shadow.map(bound), dry_run, force);
                 modules.deploy(&deployment, choosing, requester)
             }))
         }
-        Operation::Remove { name, topics, exclude, dry_run } => deployed(
-            select(&topics, &exclude, choosing, requester)
-                .and_then(|topics| modules.remove_or_check(&name, &topics, dry_run, choosing, requester)),
-        ),
+        Operation::Remove { name, topics, dry_run, .. } if topics.is_empty() => {
+            deployed(modules.remove_or_check(&name, &[], dry_run, choosing, requester))
+        }
+        Operation::Remove { name, topics, exclude, dry_run } => {
+            deployed(select((&topics, &exclude), Future::Removed(&name), choosing, requester).and_then(
+                |(topics, scope)| modules.take_off(&name, (&topics, &scope), dry_run, choosing, requester),
+            ))
+        }
     }
 }
 
@@ -97,39 +106,28 @@ fn bound(bound: super::Bound) -> Bound {
     }
 }
 
-/// Returns the selected topics, and reports those that are left out. Each pattern must match one.
-fn select(
-    texts: &[String],
-    exclude: &[String],
-    topics: &dyn Topics,
-    requester: &dyn Requester,
-) -> Result<Vec<String>, DeployError> {
-    // A direct mirror refuses any topic, and explains why.
-    let Some(site) = topics.site().filter(|_| !texts.is_empty()) else { return Ok(texts.to_vec()) };
-    let patterns = |field, texts| {
-        values::patterns("module", field, texts).map_err(|error| DeployError::Invalid(error.0))
-    };
-    let selection = Selection::new(&patterns("topics", texts)?, &patterns("exclude", exclude)?);
-    let all = topics.host().map(|host| host.cluster_topics()).unwrap_or_default();
-    let selected = selection.select_eligible(&site.properties().keys().map(String::as_str).collect(), &all);
-    selected.warnings.into_iter().for_each(|warning| requester.report(warning));
-    Note::all(&selected.excluded.items).iter().for_each(|note| requester.report(format!("note: {note}")));
-    // Without topics, a removal would concern the module itself.
-    if selected.unmatched.is_empty() && !selected.topics.is_empty() {
-        return Ok(Vec::from_iter(selected.topics));
+/// Returns a note if the topics of a deployment may be mistaken for all that will ever match.
+fn note_on_future(future_topics: bool, site: &dyn Site) -> Option<&'static str> {
+    match (future_topics, site.forwards()) {
+        (true, false) if site.is_in_cluster() => Some("note: in a cluster, modules judge only copies"),
+        (false, forwards) if forwards || !site.patterns().is_empty() => Some(
+            "note: this deployment does not concern topics that are created later; add --future-topics for these",
+        ),
+        _ => None,
     }
-    let (left_out, unmatched) = match selected.unmatched.is_empty() {
-        true => (" without being left out", texts.join(",")),
-        false => ("", selected.unmatched.join(",")),
-    };
-    let kind = match (site.forwards(), site.is_in_cluster()) {
-        (true, _) => "; a gateway knows the topics that the user of its --command-config may describe",
-        (false, true) => "; in a cluster, modules judge only copies",
-        (false, false) => "",
-    };
-    Err(DeployError::Invalid(format!(
-        "no topic matches the regular expression{left_out}{kind}, topics=`{unmatched}`"
-    )))
+}
+
+/// Returns the status of each module with its patterns.
+fn status(modules: &Modules, patterns: &Patterns) -> Response {
+    #[derive(Serialize)]
+    struct Shown {
+        #[serde(flatten)]
+        status: Status,
+        patterns: Vec<serde_json::Value>,
+    }
+    let shown =
+        |status: Status| Shown { patterns: patterns.of(&status.name).map(Pattern::shown).collect(), status };
+    done(Vec::from_iter(modules.status().into_iter().map(shown)))
 }
 
 fn deployed(result: Result<Deployed, DeployError>) -> Response {

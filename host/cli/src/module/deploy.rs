@@ -14,7 +14,7 @@ use super::schema::SchemaFile;
 
 #[derive(Debug, Args)]
 pub(crate) struct Deploy {
-    /// Module to deploy: a WebAssembly component, - for one on stdin, bundled:json-schema or bundled:redact
+    /// Module to deploy: a WebAssembly component, - for one on stdin, bundled:json-schema, bundled:schema-registry or bundled:redact
     file: PathBuf,
     /// Name by which topics select the module [default: the name in its description]
     #[arg(long)]
@@ -25,6 +25,9 @@ pub(crate) struct Deploy {
     /// Leave out the topics whose whole name matches one of these regular expressions
     #[arg(long, value_name = "PATTERN,..", requires = "topics")]
     exclude: Vec<String>,
+    /// Keep --topics, --exclude and the keys, so that it also judges matching topics that are created later, from their first record
+    #[arg(long, requires = "topics")]
+    future_topics: bool,
     /// Key of the module to set on these topics; can be repeated
     #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
     config: Vec<(String, String)>,
@@ -47,7 +50,7 @@ pub(crate) struct Deploy {
 pub(crate) struct Remove {
     /// Name by which topics select the module
     name: String,
-    /// Only take it off the topics whose whole name matches one of these regular expressions, and delete its keys there
+    /// Only take it off the existing and future topics whose whole name matches one of these regular expressions, and delete its keys there
     #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
     /// Leave out the topics whose whole name matches one of these regular expressions
@@ -63,7 +66,7 @@ pub(crate) struct Remove {
 impl Deploy {
     pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
         let config = self.schema.keys(&self.config)?;
-        let Self { name, topics, exclude, dry_run, force, .. } = self;
+        let Self { name, topics, exclude, future_topics, dry_run, force, .. } = self;
         let shadow = self.shadow.as_deref().map(bound).transpose()?;
         let module = super::read(&self.file)?;
         let ask = Operation::Deploy {
@@ -71,6 +74,7 @@ impl Deploy {
             length: u64::try_from(module.len())?,
             topics,
             exclude,
+            future_topics,
             config,
             shadow,
             dry_run,

@@ -202,12 +202,23 @@ fn in_a_row(text: &str) -> String {
 }
 
 /// Returns the lines below a row: the requests on which a module failed that was rolled back automatically, and the
-/// candidate that is being tried beside a module in service.
+/// patterns and the candidate of a module in service.
 fn below(value: &Value) -> Vec<String> {
     let evidence = value.get("evidence").and_then(Value::as_array).into_iter().flatten();
     // One line for each request.
     let evidence = evidence.map(|one| format!("  {}", shown(Some(one)).replace(['\n', '\r'], " ")));
-    evidence.chain(candidate(value)).collect()
+    let patterns = value.get("patterns").map(items).unwrap_or_default();
+    evidence.chain(patterns.iter().map(pattern)).chain(candidate(value)).collect()
+}
+
+fn pattern(value: &Value) -> String {
+    let listed = |before: &str, field| {
+        let all =
+            Vec::from_iter(value.get(field).map(items).unwrap_or_default().iter().filter_map(Value::as_str));
+        if all.is_empty() { String::new() } else { format!("{before} {}", in_a_row(&all.join(", "))) }
+    };
+    let topics = in_a_row(&shown(value.get("topics")));
+    format!("  future topics: {topics}{}{}", listed(" except", "except"), listed("; keys:", "keys"))
 }
 
 fn candidate(value: &Value) -> Option<String> {

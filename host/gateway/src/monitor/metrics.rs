@@ -129,9 +129,7 @@ pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt
     out.one(&CLIENTS, shared.clients.count().try_into().ok())?;
     // Without a series at 0, a rate would miss the first refusals.
     let rules = shared.rules.borrow().clone();
-    let names =
-        rules.topics.values().filter_map(|topic| topic.selection.as_ref().ok()).flat_map(|one| one.names());
-    let mut refusals = BTreeMap::from_iter(names.map(|name| (name.clone(), 0)));
+    let mut refusals = BTreeMap::from_iter(rules.topics.modules().map(|name| (name.clone(), 0)));
     refusals.extend(counters.refusals().clone());
     out.family(&REFUSALS, |series| {
         refusals.iter().try_for_each(|(name, count)| series.number(&[name], *count))

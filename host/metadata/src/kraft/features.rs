@@ -23,6 +23,8 @@ pub(super) const SUPPORTED: &[(&str, i16, i16)] = &[
 
 /// A feature that only Verbatim hosts register, so that they recognize each other. Controllers accept unknown features.
 pub(super) const HOST: &str = "verbatim.version";
+/// Its highest level. Hosts of level 1 do not apply patterns to the copies that they create.
+pub(super) const HOST_LEVEL: i16 = 2;
 
 /// The level of `metadata.version` from which on brokers can be cordoned (4.3-IV0).
 const WITH_CORDONS: i16 = 30;
@@ -53,6 +55,14 @@ impl Member {
             finalized.insert("kraft.version".to_owned(), image.quorum.version);
         }
         Features { supported: supported.unwrap_or_default(), finalized, epoch }
+    }
+}
+
+impl Image {
+    /// Returns true if a broker was last started as a host that applies patterns.
+    #[doc(hidden)]
+    pub fn knows_patterns(&self, node: i32) -> bool {
+        self.supported.get(&node).and_then(|levels| levels.get(HOST)).is_some_and(|(_, level)| *level >= 2)
     }
 }
 

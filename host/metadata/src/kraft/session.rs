@@ -18,7 +18,7 @@ use super::brokers::Brokers;
 use super::controllers::Controllers;
 use super::cordons::{CORDONED_DIRECTORIES, Cordons, PAUSE, directories, heartbeat_of};
 use super::errors::Setback;
-use super::features::{HOST, SUPPORTED, has_cordons};
+use super::features::{HOST, HOST_LEVEL, SUPPORTED, has_cordons};
 use super::follow::{Identity, Progress};
 use super::rack::{self, Rack};
 use super::{Broker, Endpoint, JoinError, is_passing, text};
@@ -249,7 +249,7 @@ pub(super) fn registration(
         .with_cluster_id(text(&identity.cluster_id))
         .with_incarnation_id(identity.incarnation)
         .with_listeners(endpoints.iter().map(listener).collect())
-        .with_features(SUPPORTED.iter().chain(&[(HOST, 0, 1)]).map(feature).collect())
+        .with_features(SUPPORTED.iter().chain(&[(HOST, 0, HOST_LEVEL)]).map(feature).collect())
         .with_rack(rack.as_deref().map(text))
         .with_log_dirs(vec![identity.directory])
         .with_previous_broker_epoch(previous)

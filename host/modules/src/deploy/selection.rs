@@ -3,21 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use verbatim_broker::patterns::{Patterns, Scope, select};
 use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, module, rules, selects};
 use verbatim_broker::{Distribution, Judges as _, module_keys};
 use verbatim_engine::Module;
 
+use super::future::Future;
 use super::{DeployError, Deployment};
 use crate::service::{distribute, is_distributed};
 use crate::site::{Edit, Properties, Site};
-use crate::{Modules, Requester, SwapError, Topics};
+use crate::topics::patterns;
+use crate::{Modules, Requester, Swap, SwapError, Topics};
 
-/// The change of several topics.
+/// The change of several topics, and of the patterns for future ones.
 pub(super) struct Selection<'a> {
     site: Option<&'a dyn Site>,
     edit: Edit,
     /// The configs that the topics would have if they were changed now.
-    pub(super) topics: BTreeMap<String, Properties>,
+    topics: BTreeMap<String, Properties>,
+    future: Future,
     /// The keys of the module on one of them.
     keys: Vec<(String, String)>,
 }
@@ -42,26 +46,41 @@ impl<'a> Selection<'a> {
                 description.name
             )));
         }
-        if deployment.topics.is_empty() && !given.is_empty() {
+        if deployment.topics.is_empty() && deployment.future.topics.is_empty() && !given.is_empty() {
             return Err(DeployError::Invalid(
                 "schemas and other keys belong to topics: name them with --topics".to_owned(),
             ));
         }
+        let rewrites = |topic| {
+            let swap = Swap {
+                name,
+                module: deployment.module,
+                kafka: false,
+                shadow: None,
+                dry_run: true,
+                force: false,
+            };
+            modules.try_on(&BTreeMap::from([topic]), &swap, module, (topics, &())).is_err()
+        };
+        let future = match topics.site().filter(|_| !deployment.future.topics.is_empty()) {
+            Some(site) => Future::adding((name, module), (&deployment.future, &given), site, rewrites)?,
+            None => Future::default(),
+        };
         let (selected, is_rule) = (name.to_owned(), module.is_rule());
         let mut selection = Self::of(
-            &deployment.topics,
+            (&deployment.topics, future),
             topics,
             Arc::new(move |properties| {
                 properties.extend(given.clone());
                 select(&selected, is_rule, properties)
             }),
         )?;
+        let checked = selection.checked();
         if let Some(site) = selection.site {
-            site.check(&selection.topics, name, module)
-                .map_err(|(topic, reason)| invalid(&topic, &reason))?;
+            site.check(&checked, name, module).map_err(|(topic, reason)| invalid(&topic, &reason))?;
         }
         let sets: BTreeMap<_, _> =
-            selection.topics.iter().rev().map(|(topic, properties)| (own(properties), topic)).collect();
+            checked.iter().rev().map(|(topic, properties)| (own(properties), topic)).collect();
         for (keys, topic) in sets.into_iter().filter(|(keys, _)| is_rule || !keys.is_empty()) {
             module
                 .check_configuration(&keys)
@@ -71,24 +90,23 @@ impl<'a> Selection<'a> {
         Ok(selection)
     }
 
-    /// Returns the change that takes a module and its keys off these topics.
+    /// Returns the change that takes a module and its keys off these topics, and off the future ones of a scope.
     pub(super) fn removing(
         name: &str,
-        from: &[String],
+        (from, scope): (&[String], &Scope),
         modules: &Modules,
         topics: &'a dyn Topics,
     ) -> Result<Self, DeployError> {
-        if from.is_empty() || name == DEFAULT_MODULE {
-            let reason = if from.is_empty() {
-                "none of these topics selects the module"
-            } else {
-                "topics need this module"
-            };
+        let future = Future::removing(name, scope, &patterns(topics))?;
+        let is_unused = from.is_empty() && future.is_empty();
+        if is_unused || name == DEFAULT_MODULE {
+            let reason =
+                if is_unused { "none of these topics selects the module" } else { "topics need this module" };
             return Err(DeployError::Invalid(format!("{reason}, name=`{name}`")));
         }
         let (name, names) = (name.to_owned(), modules.names());
         Self::of(
-            from,
+            (from, future),
             topics,
             Arc::new(move |properties| {
                 deselect(&name, &names, properties);
@@ -97,8 +115,12 @@ impl<'a> Selection<'a> {
         )
     }
 
-    fn of(names: &[String], topics: &'a dyn Topics, edit: Edit) -> Result<Self, DeployError> {
-        let site = topics.site().filter(|_| !names.is_empty());
+    fn of(
+        (names, future): (&[String], Future),
+        topics: &'a dyn Topics,
+        edit: Edit,
+    ) -> Result<Self, DeployError> {
+        let site = topics.site().filter(|_| !names.is_empty() || !future.is_empty());
         if site.is_none() && !names.is_empty() {
             let text =
                 "a direct mirror selects the modules of its copies by --target-config: leave out --topics";
@@ -112,7 +134,21 @@ impl<'a> Selection<'a> {
             Ok((topic.clone(), properties))
         };
         let topics = names.iter().map(edited).collect::<Result<_, DeployError>>()?;
-        Ok(Self { site, edit, topics, keys: Vec::new() })
+        Ok(Self { site, edit, topics, future, keys: Vec::new() })
+    }
+
+    /// Returns the configs that the topics would have, with one topic for each new pattern.
+    pub(super) fn checked(&self) -> BTreeMap<String, Properties> {
+        self.topics.clone().into_iter().chain(self.future.as_topics()).collect()
+    }
+
+    pub(super) fn changes_patterns(&self) -> bool {
+        !self.future.is_empty()
+    }
+
+    /// Returns the patterns after the change.
+    pub(super) fn patterns(&self, topics: &dyn Topics) -> Patterns {
+        self.future.after(&patterns(topics))
     }
 
     /// Returns the keys of one of the topics.
@@ -127,8 +163,14 @@ impl<'a> Selection<'a> {
     }
 
     /// Validates the change of all topics, and then makes it.
-    pub(super) fn apply(&self) -> Result<(), DeployError> {
+    pub(super) fn apply(&mut self) -> Result<(), DeployError> {
         self.validate()?;
+        if let Some(site) = self.site.filter(|_| self.changes_patterns()) {
+            self.future.apply(site).map_err(DeployError::Patterns)?;
+            // From now on, new topics get the patterns. Others may have been created since the command began.
+            let all = site.properties().into_iter();
+            self.topics.extend(all.filter(|(topic, properties)| self.future.concerns(topic, properties)));
+        }
         self.alter(false)
     }
 
@@ -154,6 +196,12 @@ impl<'a> Selection<'a> {
     ) -> Result<(), DeployError> {
         let Some(site) = self.site.filter(|_| is_distributed(name, topics)) else { return Ok(()) };
         distribute(name, Distribution::Confirm, (topics, requester)).map_err(SwapError::from)?;
+        let kept = site.patterns();
+        if self.future.after(&kept) != kept {
+            return Err(DeployError::Patterns(
+                "another command has changed them at the same time".to_owned(),
+            ));
+        }
         let is_undone = |properties: &Properties| {
             let mut edited = properties.clone();
             (self.edit)(&mut edited).is_err() || edited != *properties
@@ -176,23 +224,6 @@ pub(super) fn users(name: &str, topics: &dyn Topics) -> BTreeSet<String> {
     let all = topics.site().map(Site::properties).unwrap_or_default();
     let users = all.into_iter().filter(|(_, properties)| selects(properties, name)).map(|(topic, _)| topic);
     users.chain(topics.of_mode(name, true)).collect()
-}
-
-/// Lets a topic select a module. A rule is added after the others.
-fn select(name: &str, is_rule: bool, properties: &mut Properties) -> Result<(), String> {
-    let current = module(properties);
-    if is_rule {
-        let is_new = rules(properties).all(|rule| rule != name);
-        let all: Vec<&str> = rules(properties).chain(is_new.then_some(name)).collect();
-        properties.insert(RULES.to_owned(), all.join(","));
-    } else if [name, DEFAULT_MODULE].contains(&current) {
-        properties.insert(MODULE.to_owned(), name.to_owned());
-    } else {
-        return Err(format!(
-            "a topic has one admission module: take {current} off it with `verbatim module remove` first"
-        ));
-    }
-    Ok(())
 }
 
 /// Takes a module off a topic, with its keys. `names` are the loaded modules.

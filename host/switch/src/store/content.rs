@@ -18,7 +18,7 @@ pub(crate) const ACCEPTED: &str = "switch/accepted";
 /// The first key after all that begin with [`PREFIX`].
 const AFTER_PREFIX: &str = "switch0";
 /// The beginnings of the keys that change how writes are judged.
-const JUDGING: [&str; 3] = ["module/", "rule/", "config/"];
+const JUDGING: [&str; 4] = ["module/", "rule/", "config/", "pattern/"];
 
 #[derive(Debug, Default)]
 pub(crate) struct Content {
@@ -98,7 +98,7 @@ impl Content {
     }
 }
 
-/// Returns true for the key of a module, of a piece of its file, or of its selection by a topic.
+/// Returns true for the key of a module, of a piece of its file, of its selection by a topic or a pattern, or of their format.
 pub(crate) fn is_rule(key: &str) -> bool {
-    JUDGING.iter().chain(&["module-piece/"]).any(|kind| key.starts_with(kind))
+    JUDGING.iter().chain(&["module-piece/", "format"]).any(|kind| key.starts_with(kind))
 }

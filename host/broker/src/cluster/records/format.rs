@@ -8,7 +8,7 @@ use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 
-use super::modules::ModuleRecords;
+use super::modules::{Entry, ModuleRecords};
 use crate::cluster::copy::{CopyRecord, VERSION};
 use crate::errors::ApiError;
 
@@ -16,6 +16,9 @@ use crate::errors::ApiError;
 pub(crate) const TOPIC: &str = verbatim_protocol::names::HOSTS_TOPIC;
 /// The size in bytes after which a new batch begins.
 const BATCH_BYTES: usize = 256 << 10;
+
+/// The id of the [`format_mark`], which no topic has.
+const MARK: Uuid = Uuid::from_bytes(*b"verbatim-pattern");
 
 /// The last record of each topic that is or was a copy.
 pub(crate) type Records = BTreeMap<Uuid, Arc<CopyRecord>>;
@@ -31,6 +34,13 @@ pub(super) struct Known {
     pub(super) modules: Arc<ModuleRecords>,
     /// The next offset to read.
     pub(super) offset: i64,
+}
+
+/// Returns the record that precedes patterns. Earlier releases would skip those, and create copies without their modules. They take
+/// this one for a copy of a later version, and so refuse to join.
+pub(in crate::cluster) fn format_mark() -> Entry {
+    let copy = r#"{"version":3,"name":"","properties":{},"replicas":0,"epoch_boundary":0}"#;
+    (crate::topic_id::format(MARK), Some(copy.into()))
 }
 
 /// Encodes changes.
@@ -92,7 +102,7 @@ pub(super) fn parse(records: &[u8], mut offset: i64) -> Result<(Vec<Change>, i64
             let record = record.map_err(|error| unreadable(offset, &error.to_string()))?;
             let key = record.key.and_then(|key| std::str::from_utf8(key).ok());
             // Without an authorizer, any client can write to the topic.
-            let Some(id) = key.and_then(crate::topic_id::parse) else { continue };
+            let Some(id) = key.and_then(crate::topic_id::parse).filter(|id| *id != MARK) else { continue };
             changes.push((id, record.value.map(|value| copy(value, offset)).transpose()?));
         }
         offset = batch.header().next_offset().unwrap_or(offset).max(offset);
@@ -124,6 +134,21 @@ mod tests {
     fn records_whose_key_is_not_a_topic_id_are_skipped() {
         let batch = BatchBuilder::new(0).record(NewRecord::new(0, 0).key(b"x").value(b"y")).build();
         assert_eq!(batch.ok().and_then(|batch| parse(&batch, 0).ok()), Some((Vec::new(), 1)));
+    }
+
+    #[test]
+    fn the_kept_patterns_are_read_whole_behind_their_mark() {
+        let lines = include_str!("../../../../../tests/kept/hosts-patterns-1.txt").lines();
+        let entries = lines.filter_map(|line| line.split_once(' '));
+        let entries = Vec::from_iter(entries.map(|(key, value)| (key.to_owned(), Some(value.into()))));
+        assert_eq!(entries.first(), Some(&format_mark()));
+        let log = Vec::from_iter(entries.iter().flat_map(super::super::modules::batch).flatten());
+        assert_eq!(parse(&log, 0).ok().map(|(changes, _)| changes), Some(Vec::new()));
+        let mut records = ModuleRecords::default();
+        super::super::modules::parse(&log).into_iter().for_each(|entry| records.apply(entry));
+        assert_eq!(Vec::from_iter(records.patterns.iter().map(|one| one.entry())), entries.split_at(1).1);
+        let refused = copy(&format_mark().1.unwrap_or_default(), 0);
+        assert!(refused.is_err_and(|error| error.text.contains("use a newer version")));
     }
 
     #[test]

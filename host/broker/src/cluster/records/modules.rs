@@ -1,10 +1,11 @@
 //! The records about deployed modules in the topic `__verbatim`. Earlier releases skip them, because their keys are no topic ids.
-//! Gateways keep the first two kinds in their own topic.
+//! Gateways keep the first three kinds in their own topic.
 //!
 //! | key | value |
 //! |---|---|
 //! | `module/NAME` | the [`Deployment`] that all hosts must have |
 //! | `module-piece/SHA256/INDEX/NAME` | a piece of the module's file, written before the deployment that refers to it |
+//! | `pattern/NAME/EXPRESSION` | a [`Pattern`](patterns::Pattern) for future topics, written after the [mark](super::format_mark) that stops earlier releases |
 //! | `module-host/NODE/NAME` | the [`Report`] of a host on the deployment |
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
 use verbatim_engine::Digest;
 use verbatim_protocol::clock::now_ms;
 
+use crate::catalogue::patterns::{self, Patterns};
 use crate::errors::ApiError;
 
 /// The length of a piece in bytes, which is well below Kafka's default limit for a batch.
@@ -92,6 +94,7 @@ pub(crate) struct Report {
 #[doc(hidden)]
 pub struct ModuleRecords {
     pub deployments: BTreeMap<String, Deployment>,
+    pub patterns: Patterns,
     /// The pieces and reports by their keys.
     others: BTreeMap<String, Bytes>,
 }
@@ -105,6 +108,7 @@ impl ModuleRecords {
                 self.deployments.insert(name.to_owned(), serde_json::from_slice(&value).unwrap_or_default());
             }
             (Some(name), None) => drop(self.deployments.remove(name)),
+            (None, value) if key.starts_with(patterns::PREFIX) => self.patterns.apply((key, value)),
             (None, Some(value)) => drop(self.others.insert(key, value)),
             (None, None) => drop(self.others.remove(&key)),
         }
@@ -194,7 +198,8 @@ pub(super) fn parse(batches: &[u8]) -> Vec<Entry> {
     let records = batches.filter_map(|batch| batch.plain_records()).flatten().flatten();
     let entries = records.filter_map(|record| {
         let key = std::str::from_utf8(record.key?).ok()?;
-        let is_ours = [DEPLOYMENT, PIECE, REPORT].iter().any(|prefix| key.starts_with(prefix));
+        let is_ours =
+            [DEPLOYMENT, PIECE, REPORT, patterns::PREFIX].iter().any(|prefix| key.starts_with(prefix));
         is_ours.then(|| (key.to_owned(), record.value.map(Bytes::copy_from_slice)))
     });
     entries.collect()

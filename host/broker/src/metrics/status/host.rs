@@ -6,6 +6,7 @@ use serde::Serialize;
 use verbatim_monitor::{Listed, Problem, Section};
 
 use super::super::{health, process};
+use crate::catalogue::patterns::Pattern;
 use crate::counters::cells::Cell as _;
 use crate::counters::wide;
 use crate::host;
@@ -14,6 +15,7 @@ use crate::topics::MirrorClient;
 
 /// The maximum number of listed mirrors.
 const WRITERS_MAX: usize = 20;
+const PATTERNS_MAX: usize = 200;
 /// A part of this size of a resource counts as nearly exhausted.
 const SCARCE_PERCENT: u64 = 5;
 
@@ -37,6 +39,7 @@ struct Host {
     open_files_max: Option<u64>,
     /// The clients that recently wrote to exact topics, including the mirrors inside this host.
     writers: Listed<Writer>,
+    patterns: Listed<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -78,6 +81,7 @@ pub(super) fn section(running: &host::Host, partitions: &[PartitionView]) -> ser
         open_files: process::open_files().map(wide),
         open_files_max: process::open_files_max(),
         writers: Listed::new(writers.into_iter().map(writer), WRITERS_MAX),
+        patterns: Listed::new(running.topics.patterns().iter().map(Pattern::shown), PATTERNS_MAX),
     };
     let problems = problems(running, &host);
     Ok(Section { name: "host", content: serde_json::to_value(host)?, problems })
