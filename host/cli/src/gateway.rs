@@ -135,7 +135,8 @@ async fn serve(
     let (listen, metrics_listen, brokers) =
         (gateway.local_addr(), gateway.metrics_addr(), BTreeMap::from_iter(gateway.ports()));
     let served = async {
-        let handler = operations::of_gateway(modules, gateway.topics(), gateway.readiness());
+        let handler =
+            operations::of_gateway(modules, gateway.topics(), gateway.patterns(), gateway.readiness());
         let control = Control::of_gateway(listen.port(), remote, handler).await?;
         let started = Started {
             version: crate::VERSION,

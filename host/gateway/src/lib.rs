@@ -186,6 +186,13 @@ impl Gateway {
         move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
     }
 
+    /// Returns a function that tells the patterns for future topics, without a request to the cluster.
+    #[doc(hidden)]
+    pub fn patterns(&self) -> impl Fn() -> verbatim_broker::patterns::Patterns + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.active().table().modules.patterns.clone()
+    }
+
     /// Returns a function that tells whether the gateway forwards requests.
     pub fn readiness(&self) -> impl Fn() -> Health + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
