@@ -24,6 +24,9 @@ const LOWER_AFTER: Duration = Duration::from_secs(4);
 /// the state of each of their partitions would repeat the name.
 const HOST_LEN_MAX: usize = 255;
 
+/// The number of requests for which a topic is remembered that has never existed. The clients of a gateway choose such names.
+const MISSING_QUESTIONS: u64 = 4_096;
+
 /// The known metadata. Requests are numbered, so that a caller can see whether a response is newer than its
 /// own call.
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub(super) struct MetadataCache {
     controller: i32,
     /// The reason why topics were omitted from the last response about all topics.
     left_out: Option<String>,
+    /// The request at which missing topics were last forgotten.
+    swept: u64,
 }
 
 /// The beginning of every text that [`Cluster::topics_left_out`](super::Cluster::topics_left_out) returns.
@@ -85,6 +90,9 @@ impl MetadataCache {
         if all {
             self.left_out = left_out_text(&left_out);
             self.topics.retain(|_, topic| topic.question == question);
+        } else if question.saturating_sub(self.swept) >= MISSING_QUESTIONS {
+            let earlier = std::mem::replace(&mut self.swept, question);
+            self.topics.retain(|_, topic| topic.question >= earlier || !topic.info.partitions.is_empty());
         }
     }
 
@@ -254,6 +262,18 @@ mod tests {
     use verbatim_protocol::protocol::StrBytes;
 
     use super::*;
+
+    #[test]
+    fn topics_that_have_never_existed_are_forgotten() {
+        let mut cache = MetadataCache::default();
+        for question in 0..5 * MISSING_QUESTIONS {
+            let name = TopicName(StrBytes::from_string(question.to_string()));
+            let topic = MetadataResponseTopic::default().with_name(Some(name)).with_error_code(3);
+            cache.absorb(&MetadataResponse::default().with_topics(vec![topic]), question, false);
+            assert!(cache.topic(&question.saturating_sub(100).to_string()).is_some());
+        }
+        assert!(cache.topics.len() as u64 <= 2 * MISSING_QUESTIONS);
+    }
 
     #[test]
     fn a_broker_with_an_impossible_host_name_is_not_listed() {
