@@ -76,7 +76,12 @@ fn no_earlier_gateway_or_host_ignores_a_pattern() -> anyhow::Result<()> {
     let upgraded = old.program(programs::verbatim()?);
     let _running = upgraded.start()?;
     eventually("deployment", deploy)?;
-    is_refused(late.start(), "use a newer version")
+    // Its port is open before it has joined.
+    let _late = late.start();
+    eventually("refusal", || {
+        ensure!(late.log().contains("use a newer version"), late.log());
+        Ok(())
+    })
 }
 
 fn is_refused<T>(result: anyhow::Result<T>, expected: &str) -> anyhow::Result<()> {
