@@ -42,18 +42,27 @@ const MODULES: &[Module] = &[
     Module { constant: "SUFFIX", package: "suffix", sources: &["tests/modules/rules"] },
 ];
 
-/// The module that has a workspace of its own, whose manifest this is.
-const JSON_SCHEMA_MANIFEST: &str = "guest/json-schema/Cargo.toml";
-const JSON_SCHEMA: Module = Module {
-    constant: "JSON_SCHEMA",
-    package: "json-schema",
-    sources: &[
-        JSON_SCHEMA_MANIFEST,
-        "guest/json-schema/Cargo.lock",
-        "guest/templates/json-schema/getrandom",
-        "guest/templates/json-schema/src",
-    ],
-};
+/// The manifest of the rules that have a workspace of their own.
+const RULES_MANIFEST: &str = "guest/json-schema/Cargo.toml";
+const RULES: &[Module] = &[
+    Module {
+        constant: "JSON_SCHEMA",
+        package: "json-schema",
+        sources: &[
+            RULES_MANIFEST,
+            "guest/json-schema/Cargo.lock",
+            "guest/json-schema/validator/Cargo.toml",
+            "guest/templates/json-schema/getrandom",
+            "guest/templates/json-schema/src",
+            "guest/templates/json-schema/validator/src",
+        ],
+    },
+    Module {
+        constant: "SCHEMA_REGISTRY",
+        package: "schema-registry",
+        sources: &["guest/schema-registry/Cargo.toml", "guest/schema-registry/src"],
+    },
+];
 
 /// Sources that every module is built from.
 const SHARED: &[&str] = &[
@@ -92,18 +101,20 @@ fn main() -> Result<(), String> {
             for module in MODULES {
                 declare(&mut generated, module, &built(module, "Cargo.toml")?);
             }
-            // A build without a network may have only the crates of the main workspace. Nothing else needs this module.
-            let value = built(&JSON_SCHEMA, JSON_SCHEMA_MANIFEST).unwrap_or_else(|error| {
-                let reason = format!("{error}; run `cargo fetch --locked --manifest-path {JSON_SCHEMA_MANIFEST}`, then build again");
-                println!("cargo::warning={reason}");
-                println!("cargo::rerun-if-changed={}", out_dir.join("absent").display());
-                format!("Err({reason:?})")
-            });
-            declare(&mut generated, &JSON_SCHEMA, &value);
+            // A build without a network may have only the crates of the main workspace. Nothing else needs these modules.
+            for rule in RULES {
+                let value = built(rule, RULES_MANIFEST).unwrap_or_else(|error| {
+                    let reason = format!("{error}; run `cargo fetch --locked --manifest-path {RULES_MANIFEST}`, then build again");
+                    println!("cargo::warning={reason}");
+                    println!("cargo::rerun-if-changed={}", out_dir.join("absent").display());
+                    format!("Err({reason:?})")
+                });
+                declare(&mut generated, rule, &value);
+            }
         }
         Err(reason) => {
             println!("cargo::warning=the modules are not built: {reason}");
-            for module in MODULES.iter().chain([&JSON_SCHEMA]) {
+            for module in MODULES.iter().chain(RULES) {
                 declare(&mut generated, module, &format!("Err({reason:?})"));
             }
         }
@@ -120,7 +131,7 @@ fn declare(generated: &mut String, module: &Module, value: &str) {
 /// Tells cargo what the modules depend on, so that this script runs again only when one of those files
 /// changes.
 fn watch(workspace: &Path) {
-    let sources = MODULES.iter().chain([&JSON_SCHEMA]).flat_map(|module| module.sources).chain(SHARED);
+    let sources = MODULES.iter().chain(RULES).flat_map(|module| module.sources).chain(SHARED);
     for path in sources.map(|source| workspace.join(source)) {
         println!("cargo::rerun-if-changed={}", path.display());
     }

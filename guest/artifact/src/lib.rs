@@ -33,6 +33,14 @@ pub fn json_schema() -> Result<&'static [u8], MissingModule> {
     JSON_SCHEMA.map_err(|reason| MissingModule { module: "json-schema", reason })
 }
 
+/// Returns the rule `schema-registry` as a component.
+///
+/// # Errors
+/// Fails as [`json_schema`] does.
+pub fn schema_registry() -> Result<&'static [u8], MissingModule> {
+    SCHEMA_REGISTRY.map_err(|reason| MissingModule { module: "schema-registry", reason })
+}
+
 /// Returns a module, as a component, whose partition number selects how it misbehaves. For tests of hosts.
 ///
 /// # Errors

@@ -10,7 +10,8 @@ use verbatim_engine::MAX_MODULE_LEN;
 /// The prefix of the names of bundled modules, which can be used in place of a file: `bundled:redact`.
 const BUNDLED: &str = "bundled:";
 
-/// Returns the bytes of the module in this file, or of `bundled:exact-mirroring`, `bundled:json-schema` or `bundled:redact`.
+/// Returns the bytes of the module in this file, or of `bundled:exact-mirroring`, `bundled:json-schema`, `bundled:redact` or
+/// `bundled:schema-registry`.
 ///
 /// # Errors
 /// Returns errors of the operating system. Also fails if the path is not a regular file, if the file exceeds the
@@ -23,9 +24,10 @@ pub fn read(file: &Path) -> io::Result<Cow<'static, [u8]>> {
         "exact-mirroring" => verbatim_artifact::exact_mirroring(),
         "json-schema" => verbatim_artifact::json_schema(),
         "redact" => verbatim_artifact::redact(),
+        "schema-registry" => verbatim_artifact::schema_registry(),
         _ => {
             let text = format!(
-                "there is no bundled module `{name}`, expected `exact-mirroring`, `json-schema` or `redact`"
+                "there is no bundled module `{name}`, expected `exact-mirroring`, `json-schema`, `redact` or `schema-registry`"
             );
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         }
@@ -71,8 +73,9 @@ mod tests {
 
     #[test]
     fn only_existing_bundled_modules_can_be_read() {
-        for name in ["bundled:exact-mirroring", "bundled:json-schema", "bundled:redact"] {
-            assert!(read(Path::new(name)).is_ok_and(|bytes| bytes.starts_with(b"\0asm")), "{name}");
+        for name in ["exact-mirroring", "json-schema", "redact", "schema-registry"] {
+            let name = format!("{BUNDLED}{name}");
+            assert!(read(Path::new(&name)).is_ok_and(|bytes| bytes.starts_with(b"\0asm")), "{name}");
         }
         let unknown = read(Path::new("bundled:unknown")).map_err(|error| error.to_string());
         assert!(unknown.is_err_and(|text| text.contains("`unknown`")));

@@ -1,25 +1,25 @@
 //! Every value satisfies the JSON Schema in the key `schema`.
 
-mod message;
-mod schema;
+mod cache;
 
 use std::rc::Rc;
 
+use json_validator::Schema;
 use verbatim_kit::rule::{Keys, Record, Verdict};
 
-use crate::schema::Schema;
-
 const NAME: &str = env!("CARGO_PKG_NAME");
-/// A parsed value needs up to 90 times the memory of its text, and must fit into the host's `--module-memory`.
+/// Checking a value can take up to 90 times the memory of its text, which must fit into the host's `--module-memory`.
 const MAX_BYTES: usize = 2 << 20;
 
-struct Config {
+/// The keys of a topic.
+pub struct Config {
     schema: Rc<Schema>,
     /// Whether values begin with the prefix of a schema registry: a zero byte and a 32-bit id.
     registry: bool,
 }
 
-fn configure(mut keys: Keys) -> Result<Config, String> {
+/// Reads the keys of a topic.
+pub fn configure(mut keys: Keys) -> Result<Config, String> {
     let (schema, prefix) = (keys.remove("schema"), keys.remove("prefix"));
     if let Some(key) = keys.keys().next() {
         return Err(format!("unknown key `{key}`: this rule has the keys `schema` and `prefix`"));
@@ -30,10 +30,11 @@ fn configure(mut keys: Keys) -> Result<Config, String> {
         Some(other) => return Err(format!("`prefix` must be `none` or `registry`, not `{other}`")),
     };
     let schema = schema.ok_or(format!("the key `schema` is missing: set {NAME}.schema to a JSON Schema"))?;
-    Ok(Config { schema: Schema::cached(&schema)?, registry })
+    Ok(Config { schema: cache::schema(&schema)?, registry })
 }
 
-fn judge(config: &Config, record: Record) -> Verdict {
+/// Accepts a record if its value satisfies the schema.
+pub fn judge(config: &Config, record: Record) -> Verdict {
     // A tombstone has no value.
     let Some(value) = record.value else { return Verdict::Accept };
     check(config, &value).map_or_else(Verdict::Refuse, |()| Verdict::Accept)
@@ -51,10 +52,8 @@ fn check(config: &Config, value: &[u8]) -> Result<(), String> {
     if text.len() > MAX_BYTES {
         return Err(format!("the value has more than {MAX_BYTES} bytes"));
     }
-    // serde_json limits the nesting, which protects the stack.
-    let json =
-        serde_json::from_slice(text).map_err(|error| format!("the value cannot be read as JSON: {error}"))?;
-    config.schema.validate(&json)
+    let checked = json_validator::read(text).and_then(|json| config.schema.validate(&json));
+    checked.map_err(|error| format!("the value {error}"))
 }
 
 verbatim_kit::rule!(judge, configure);

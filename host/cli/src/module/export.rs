@@ -11,7 +11,7 @@ use super::super::output::Output;
 /// Write a module that is bundled with this command to a file
 #[derive(Debug, Args)]
 pub(crate) struct Export {
-    /// Name of the module: `exact-mirroring`, `json-schema` or `redact`
+    /// Name of the module: `exact-mirroring`, `json-schema`, `redact` or `schema-registry`
     name: String,
     /// File to write
     #[arg(short = 'o', long, value_name = "FILE")]

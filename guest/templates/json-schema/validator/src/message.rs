@@ -10,9 +10,9 @@ const MAX_CHARS: usize = 160;
 const HIDDEN: &str = "x-hidden-keyword";
 
 /// Returns the place and the constraint of an error. Messages go into logs, so they omit the data.
-pub fn explained(error: &ValidationError<'_>) -> String {
+pub(crate) fn explained(error: &ValidationError<'_>) -> String {
     let hidden = match error.kind() {
-        ValidationErrorKind::Not { schema } => schema[HIDDEN].as_str(),
+        ValidationErrorKind::Not { schema } => schema.get(HIDDEN).and_then(Value::as_str),
         _ => None,
     };
     let (keyword, reason) = match hidden {
@@ -20,24 +20,26 @@ pub fn explained(error: &ValidationError<'_>) -> String {
         Some(keyword) => (keyword, "it must match exactly one alternative".to_owned()),
         None => (error.kind().keyword(), shortened(&error.masked_with("it").to_string())),
     };
-    format!("the value at \"{}\" violates `{keyword}`: {reason}", shortened(error.instance_path().as_str()))
+    format!("at \"{}\" violates `{keyword}`: {reason}", shortened(error.instance_path().as_str()))
 }
 
 /// Returns the beginning of a text, on one line.
-fn shortened(text: &str) -> String {
+pub fn shortened(text: &str) -> String {
     let mut chars = text.chars().map(|char| if char.is_control() { '\u{fffd}' } else { char });
     let start: String = chars.by_ref().take(MAX_CHARS).collect();
     if chars.next().is_some() { start + "..." } else { start }
 }
 
 /// Turns each `anyOf` and `oneOf` into a condition with the same meaning. Otherwise, the library collects all
-/// errors of all alternatives, whose number can grow exponentially with the depth of a value.
-pub fn hide_alternatives(schema: &mut Value, draft: Draft) {
-    if let Value::Array(items) = schema {
-        items.iter_mut().for_each(|item| hide_alternatives(item, draft));
-    }
-    let Value::Object(members) = schema else { return };
-    members.values_mut().for_each(|member| hide_alternatives(member, draft));
+/// errors of all alternatives, whose number can grow exponentially with the depth of a value. Returns true if there was one.
+pub(crate) fn hide_alternatives(schema: &mut Value, draft: Draft) -> bool {
+    let hide = |changed: bool, inner: &mut Value| hide_alternatives(inner, draft) | changed;
+    let members = match schema {
+        Value::Array(items) => return items.iter_mut().fold(false, hide),
+        Value::Object(members) => members,
+        _ => return false,
+    };
+    let mut changed = members.values_mut().fold(false, hide);
     for keyword in ["anyOf", "oneOf"] {
         if !members.get(keyword).is_some_and(Value::is_array) {
             continue;
@@ -51,5 +53,7 @@ pub fn hide_alternatives(schema: &mut Value, draft: Draft) {
         if let Value::Array(all) = members.entry("allOf").or_insert(json!([])) {
             all.push(condition);
         }
+        changed = true;
     }
+    changed
 }

@@ -1,0 +1,93 @@
+//! Estimates the memory of a compiled schema from above, and refuses one that would take too much of it or of time.
+
+use std::collections::BTreeSet;
+
+use regex_syntax::hir::{Class, Hir, HirKind};
+use serde_json::Value;
+
+const MAX_BYTES: usize = 64 << 20;
+/// The limit for arrays and objects within each other. Compiling them is recursive.
+const MAX_DEPTH: usize = 64;
+/// The limit for the states of all patterns.
+const MAX_STATES: usize = 100_000;
+
+/// The bytes for each JSON value, besides its place.
+const VALUE_BYTES: usize = 512;
+/// The bytes for each different pattern, most of which it allocates only while it matches.
+const PATTERN_BYTES: usize = 512 << 10;
+const STATE_BYTES: usize = 128;
+
+#[derive(Default)]
+pub(super) struct Weight {
+    bytes: usize,
+    patterns: BTreeSet<String>,
+    states: usize,
+}
+
+impl Weight {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds a document, and repairs its patterns.
+    pub(super) fn add(&mut self, document: &mut Value) -> Result<(), String> {
+        self.add_value(document, 0, 0)?;
+        for pattern in json_validator::repair_patterns(document) {
+            // The library reports a flaw, if the pattern is used at all.
+            if self.patterns.insert(pattern.text.clone()) {
+                let states = pattern.parse().map_or(0, |meaning| states(&meaning));
+                self.states = self.states.saturating_add(states);
+                if self.states > MAX_STATES {
+                    return Err(
+                        "has too large patterns: lower their counts in `{}`, and use `maxLength`".to_owned()
+                    );
+                }
+                self.grow(PATTERN_BYTES + states * STATE_BYTES)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a value whose JSON pointer has this length. The library keeps copies of both for its messages.
+    fn add_value(&mut self, value: &Value, depth: usize, place: usize) -> Result<(), String> {
+        if depth > MAX_DEPTH {
+            return Err(format!("has more than {MAX_DEPTH} levels"));
+        }
+        let text = value.as_str().map_or(0, str::len);
+        self.grow(VALUE_BYTES + 4 * (place + text))?;
+        let base = value.get("$id").or(value.get("id")).and_then(Value::as_str).map_or(0, str::len);
+        let mut add = |inner, step: usize| self.add_value(inner, depth + 1, place + base + step + 1);
+        match value {
+            Value::Array(items) => items.iter().try_for_each(|item| add(item, 5)),
+            Value::Object(members) => members.iter().try_for_each(|(name, member)| add(member, name.len())),
+            _ => Ok(()),
+        }
+    }
+
+    fn grow(&mut self, bytes: usize) -> Result<(), String> {
+        self.bytes += bytes;
+        if self.bytes > MAX_BYTES {
+            return Err(format!(
+                "has so many parts and patterns that it could need more than {} MiB",
+                MAX_BYTES >> 20
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Estimates the states of the automaton for a pattern.
+fn states(pattern: &Hir) -> usize {
+    match pattern.kind() {
+        HirKind::Literal(literal) => literal.0.len(),
+        // A character beyond ASCII has up to four bytes.
+        HirKind::Class(Class::Unicode(class)) => {
+            1 + 4 * class.iter().filter(|range| !range.end().is_ascii()).count()
+        }
+        HirKind::Repetition(repeated) => {
+            (states(&repeated.sub) + 1).saturating_mul(repeated.max.unwrap_or(repeated.min).max(1) as usize)
+        }
+        other => other.subs().iter().map(states).fold(1, usize::saturating_add),
+    }
+    .min(MAX_STATES + 1)
+}

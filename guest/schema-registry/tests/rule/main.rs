@@ -1,0 +1,117 @@
+//! Tests of the rule as native code, with a simulated registry.
+
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
+
+mod avro;
+mod json;
+mod patterns;
+mod protobuf;
+mod subjects;
+
+use fastrand::Rng;
+use verbatim_kit::registry::{self, Format, Schema};
+use verbatim_kit::rule::{Keys, Record, Verdict};
+
+fn schema(format: Format, text: &str, references: &[(&str, &str)]) -> Schema {
+    let mut schema = Schema::new(format, text);
+    schema.references = references.iter().map(|&(name, text)| (name.into(), text.into())).collect();
+    schema
+}
+
+fn framed(id: u32, payload: &[u8]) -> Vec<u8> {
+    [&[0], &id.to_be_bytes()[..], payload].concat()
+}
+
+fn keys(keys: &[(&str, &str)]) -> Keys {
+    keys.iter().map(|&(key, value)| (key.into(), value.into())).collect()
+}
+
+fn record(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Record {
+    let mut record = Record::default();
+    (record.key, record.value) = (key, value);
+    record
+}
+
+/// Judges a request with one record.
+fn judge(config: &[(&str, &str)], record: Record) -> Verdict {
+    schema_registry::judge(&schema_registry::configure(keys(config)).unwrap(), record)
+}
+
+/// Makes this the only schema of the topic's values.
+fn register(schema: Schema) {
+    registry::simulate("orders", [(7, "orders-value", schema)]);
+}
+
+/// Judges a value of the schema from [`register`].
+fn verdict(payload: impl AsRef<[u8]>) -> Verdict {
+    judge(&[], record(None, Some(framed(7, payload.as_ref()))))
+}
+
+#[track_caller]
+fn accepts(payload: impl AsRef<[u8]>) {
+    assert_eq!(verdict(payload), Verdict::Accept);
+}
+
+#[track_caller]
+fn refuses(payload: impl AsRef<[u8]>, expected: &str) {
+    says(&verdict(payload), expected);
+}
+
+#[track_caller]
+fn says(verdict: &Verdict, expected: &str) {
+    assert!(
+        matches!(verdict, Verdict::Refuse(message) if message.contains(expected)),
+        "{verdict:?}, expected {expected}"
+    );
+}
+
+fn varint(mut number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while number > 0x7f {
+        bytes.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number.to_le_bytes()[0]);
+    bytes
+}
+
+fn zigzag(number: i64) -> Vec<u8> {
+    varint(((number << 1) ^ (number >> 63)).cast_unsigned())
+}
+
+/// Returns a generator, and prints the seed with which `VERBATIM_SEED` repeats it.
+fn random() -> Rng {
+    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
+    let seed = given.unwrap_or_else(|| std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos().into());
+    println!("VERBATIM_SEED={seed}");
+    Rng::with_seed(seed)
+}
+
+fn random_text(rng: &mut Rng) -> String {
+    (0..rng.usize(..40)).map(|_| if rng.u8(..20) == 0 { rng.char(..) } else { rng.alphanumeric() }).collect()
+}
+
+/// Changes, inserts or removes a few bytes.
+fn damaged(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    for _ in 0..rng.usize(1..3) {
+        let at = rng.usize(..=bytes.len());
+        match rng.u8(..6) {
+            0 => bytes.truncate(at),
+            1 if at < bytes.len() => drop(bytes.remove(at)),
+            2 | 3 if at < bytes.len() => bytes[at] ^= 1 << rng.u8(..8),
+            4 if at < bytes.len() => bytes.insert(rng.usize(..bytes.len()), bytes[at]),
+            _ => bytes.insert(at, rng.u8(..)),
+        }
+    }
+    bytes
+}
+
+/// Judges a value by many damaged copies of a schema, none of which may cause a panic.
+fn survives_damage(format: Format, text: &str, payload: &[u8]) {
+    let mut rng = random();
+    for _ in 0..500 {
+        register(Schema::new(format, String::from_utf8_lossy(&damaged(&mut rng, text.as_bytes()))));
+        verdict(payload);
+    }
+}
