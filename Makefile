@@ -4,8 +4,9 @@
 
 CARGO ?= cargo
 QUICK = --locked --profile quick --workspace
-# The bundled rule json-schema has a workspace of its own.
-JSON_SCHEMA = --manifest-path guest/json-schema/Cargo.toml
+# The bundled rules json-schema and schema-registry have a workspace of their own.
+RULES = --manifest-path guest/json-schema/Cargo.toml
+NATIVE_RULES = --locked $(RULES) --target-dir target/guest --workspace
 
 # Shortens the compilation of unit tests. A wrapper of your own, such as sccache, takes precedence.
 UNOPTIMIZED_TESTS = RUSTC_WRAPPER="$${RUSTC_WRAPPER:-$(CURDIR)/tests/tools/unoptimized-tests.sh}"
@@ -52,7 +53,8 @@ prepare: setup ## compile the tests and install their tools, without running the
 
 test: prepare ## run all tests except the long ones, including those with real clients
 	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh sh -c '$(RUN_TESTS) -- $(SWITCHING:%=--skip %); \
-		status=$$?; $(RUN_TESTS) --tests -- --test-threads 2 $(SWITCHING) && exit $$status'
+		status=$$?; $(CARGO) test $(NATIVE_RULES) --test rule || status=$$?; \
+		$(RUN_TESTS) --tests -- --test-threads 2 $(SWITCHING) && exit $$status'
 
 check: setup ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check
@@ -84,9 +86,11 @@ lint: setup ## check Rust, Python, shell scripts and the licenses of dependencie
 	@sh tests/tools/linters.sh
 	@sh tests/tools/lint.sh
 	target/tools/cargo-deny/bin/cargo-deny --locked check licenses bans sources
-	target/tools/cargo-deny/bin/cargo-deny --locked $(JSON_SCHEMA) check --allow license-exception-not-encountered licenses bans sources
+	target/tools/cargo-deny/bin/cargo-deny --locked $(RULES) check --allow license-exception-not-encountered licenses bans sources
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
+	$(CARGO) fmt $(RULES) --all --check
+	$(CARGO) clippy $(NATIVE_RULES) --all-targets -- -D warnings
 
 docs: quick ## rewrite the parts of the documentation that are generated from the program
 	VERBATIM_UPDATE_DOCS=1 $(CARGO) test $(QUICK) --test broker --test suites -- tables_match_the_code readme::options the_demo_prints
@@ -119,6 +123,7 @@ image: $(PROGRAM) ## build a container image
 portable: setup ## build the program for all distributions of the last five years, in target/portable
 	CARGO=$(CARGO) sh packages/portable.sh
 	target/portable/verbatim module inspect bundled:json-schema
+	target/portable/verbatim module inspect bundled:schema-registry
 
 target/portable/verbatim: portable
 

@@ -14,14 +14,16 @@ const MAX_BYTES: usize = 16 << 20;
 /// The number of answers of each kind that are kept. A producer chooses the ids.
 const MAX_ANSWERS: usize = 1024;
 
+type ById<T> = BTreeMap<u32, Result<T, String>>;
+
 /// The keys or the values. All errors but those of [`Self::check`] are sentences without their subject.
 pub(crate) struct Part {
     noun: &'static str,
     strategy: Strategy,
     /// The fingerprint of each id, or the reason for refusing it.
-    ids: RefCell<BTreeMap<u32, Result<u64, String>>>,
+    ids: RefCell<ById<u64>>,
     /// Each record name with the ids that belong to its subject, and with those that do not.
-    names: RefCell<BTreeMap<String, BTreeMap<u32, Result<(), String>>>>,
+    names: RefCell<BTreeMap<String, ById<()>>>,
 }
 
 impl Part {

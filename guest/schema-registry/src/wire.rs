@@ -42,6 +42,17 @@ pub(crate) fn require(condition: bool, cause: &'static str) -> Result<(), Fault>
 
 const TRUNCATED: &str = "the data ends too early";
 
+/// Returns true for ASCII. On wasm32, the standard library reads only four bytes at a time.
+#[inline]
+fn is_ascii(bytes: &[u8]) -> bool {
+    let (words, rest) = bytes.as_chunks();
+    let (blocks, words) = words.as_chunks();
+    let word = u64::from_ne_bytes;
+    let bits = blocks.iter().fold(0, |bits, &[a, b, c, d]| bits | word(a) | word(b) | word(c) | word(d));
+    let bits = words.iter().fold(bits, |bits, &one| bits | word(one));
+    rest.iter().fold(bits, |bits, &byte| bits | u64::from(byte)) & word([0x80; 8]) == 0
+}
+
 /// The bytes that have not been read yet.
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
@@ -55,7 +66,8 @@ impl<'a> Reader<'a> {
     /// Reads UTF-8 of this length.
     #[inline]
     pub(crate) fn text(&mut self, len: u64) -> Result<(), Fault> {
-        require(str::from_utf8(self.take(len)?).is_ok(), "a string is not UTF-8")
+        let bytes = self.take(len)?;
+        require(is_ascii(bytes) || str::from_utf8(bytes).is_ok(), "a string is not UTF-8")
     }
 
     /// Reads an unsigned integer that has seven bits in each byte.

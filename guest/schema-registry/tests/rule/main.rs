@@ -1,6 +1,6 @@
 //! Tests of the rule as native code, with a simulated registry.
 
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 mod avro;
 mod json;
