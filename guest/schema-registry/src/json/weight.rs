@@ -8,8 +8,10 @@ use serde_json::Value;
 const MAX_BYTES: usize = 64 << 20;
 /// The limit for arrays and objects within each other. Compiling them is recursive.
 const MAX_DEPTH: usize = 64;
+/// The limit for the level of a `$ref`. The library compiles up to eight of their targets within each other.
+const MAX_REF_DEPTH: usize = 24;
 /// The limit for the states of all patterns.
-const MAX_STATES: usize = 100_000;
+const MAX_STATES: usize = 40_000;
 
 /// The bytes for each JSON value, besides its place.
 const VALUE_BYTES: usize = 512;
@@ -52,6 +54,12 @@ impl Weight {
     fn add_value(&mut self, value: &Value, depth: usize, place: usize) -> Result<(), String> {
         if depth > MAX_DEPTH {
             return Err(format!("has more than {MAX_DEPTH} levels"));
+        }
+        let refers = |keyword| value.get(keyword).is_some_and(Value::is_string);
+        if depth > MAX_REF_DEPTH && ["$ref", "$dynamicRef", "$recursiveRef"].into_iter().any(refers) {
+            return Err(format!(
+                "has a `$ref` below level {MAX_REF_DEPTH}: move inner parts to `definitions`"
+            ));
         }
         let text = value.as_str().map_or(0, str::len);
         self.grow(VALUE_BYTES + 4 * (place + text))?;

@@ -100,6 +100,7 @@ fn schemas_and_values_have_limits() {
     let patterns: Vec<Value> = (0..200).map(|index| json!({"pattern": format!("a+{index}")})).collect();
     for (schema, expected) in [
         ((0..70).fold(json!({}), |inner, _| json!({"not": inner})), "levels"),
+        ((0..25).fold(json!({"$ref": "#"}), |inner, _| json!({"items": inner})), "below level 24"),
         (json!({"allOf": patterns}), "more than 64 MiB"),
         (json!({"properties": {"a".repeat(100_000): {"allOf": vec![json!({}); 1_000]}}}), "more than 64 MiB"),
         (json!({"pattern": "((a{999}){999}){999}"}), "too large patterns"),
