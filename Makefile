@@ -61,8 +61,8 @@ check: setup ## check formatting, run clippy and the fast tests; for use during 
 	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
 	$(CARGO) test $(QUICK) --quiet $(FAST_TESTS:%=--test %)
 
-tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus, HAProxy, Kubernetes); tests without their tool are skipped
-	@for tool in clang kcat kerberos kafka python node go prometheus haproxy kubernetes readers defaults applications; do sh tests/tools/$$tool.sh || true; done
+tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus, HAProxy, Kubernetes, a schema registry); tests without their tool are skipped
+	@for tool in clang kcat kerberos kafka python node go prometheus haproxy kubernetes registry readers defaults applications; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
 	@sh tests/tools/zookeeper.sh 2.8.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done

@@ -109,7 +109,9 @@ fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front)
         let (client, mut state) = (Client::connect(address)?, seed ^ producer << 40);
         while !is_done.load(Relaxed) {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let id = u32::try_from(state >> 33)? | 1 << 24;
+            let id = u32::try_from(state >> 33)?;
+            // Half of the producers send ids that the registry could have.
+            let id = if producer.is_multiple_of(2) { id | 1 << 24 } else { 1_000 + id % 9_000 };
             let code = client.produce(("raw", 0), None, &batch(&[(id, VALID)])?)?.error_code;
             ensure!([AGAIN, INVALID_RECORD].contains(&code), "the id {id} has got {code}");
         }
@@ -130,7 +132,7 @@ fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front)
         let floods = Vec::from_iter((0..40).map(|producer| scope.spawn(move || flood(producer))));
         let others = wait_for("flood", PATIENCE, || Ok((strange()? > 10).then_some(()))).and_then(|()| {
             let client = Client::connect(address)?;
-            // The 40 questions before it would take longer than a request waits.
+            // The questions of either half would take longer than a request waits.
             (0..5).try_for_each(|_| write(&client, &[(registry.add("raw-value")?, VALID)], 0).map(drop))
         });
         is_done.store(true, Relaxed);
@@ -254,6 +256,12 @@ fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry)
         verbatim(format!("module test {RULE} --registry {url} --topic avro --bootstrap-server {source}"))?
             .success()?;
     ensure!(tested.contains("4 accepted, 1 refused"), tested);
+    fails(
+        verbatim(format!(
+            "module test {RULE} --registry {url}/wrong --topic avro --bootstrap-server {source}"
+        )),
+        "404",
+    )?;
     let rule = format!(
         "--module schema-registry={RULE} --target-config produce.rules=schema-registry --target-config schema-registry.registry={url}"
     );

@@ -107,6 +107,9 @@ impl Samples {
         if self.records.is_some() || self.topic.is_some() || !keys.is_empty() {
             subject.check_keys().map_err(|error| Usage(format!("the module refuses its keys: {error}")))?;
         }
+        if self.topic.is_some() {
+            module.check_registry(&keys).map_err(Usage)?;
+        }
         Ok(subject)
     }
 

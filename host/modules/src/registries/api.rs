@@ -162,8 +162,7 @@ impl fmt::Display for Api {
 }
 
 fn read<T: DeserializeOwned>(status: u16, body: &[u8]) -> Result<Option<T>, String> {
-    let no_registry =
-        "check that the address has the whole path of Confluent's API, such as /apis/ccompat/v7 for Apicurio";
+    let no_registry = "check that the address has the whole path of Confluent's API, such as /apis/ccompat/v6 or v7 for Apicurio";
     let is_not_found =
         || serde_json::from_slice(body).is_ok_and(|error: Error| NOT_FOUND.contains(&error.error_code));
     match status {

@@ -13,6 +13,8 @@ const BYTES_MAX: usize = 64 << 20;
 const OVERHEAD_BYTES: usize = 256;
 /// The age at which a schema is fetched again. It serves meanwhile, and for as long as the registry does not answer.
 const FRESH: Duration = Duration::from_secs(300);
+/// The age from which a schema serves only after that attempt. It is reached only if nobody has used the schema for a while.
+const STALE: Duration = Duration::from_secs(600);
 /// The number of unknown ids that are remembered. Only requests that are still waiting need them.
 const UNKNOWN_MAX: usize = 1_024;
 
@@ -48,6 +50,7 @@ impl Cache {
             return is_current(self.unknown.get(&question.id).copied()).then_some(Answer::Unknown);
         };
         match &question.subject {
+            _ if known.fetched_at.elapsed() > STALE => return None,
             Some(subject) if !known.subjects.contains(subject) => {
                 return is_current(known.complete_ms).then_some(Answer::OtherSubject);
             }
@@ -62,8 +65,9 @@ impl Cache {
         due.map(|known| known.fetched_at = now).is_some()
     }
 
-    pub(super) fn has(&self, id: u32) -> bool {
-        self.known.contains_key(&id)
+    /// Lets a schema serve for another interval, because it cannot be fetched. Returns false if there is none.
+    pub(super) fn prolong(&mut self, id: u32) -> bool {
+        self.known.get_mut(&id).map(|known| known.fetched_at = Instant::now()).is_some()
     }
 
     pub(super) fn highest_id(&self) -> u32 {
@@ -81,13 +85,6 @@ impl Cache {
             used_at,
         };
         self.put(id, known);
-    }
-
-    /// Replaces the subjects of a schema.
-    pub(super) fn set_subjects(&mut self, id: u32, subjects: BTreeSet<String>) {
-        if let Some(known) = self.remove(id) {
-            self.put(id, Known { subjects, ..known });
-        }
     }
 
     /// Records that what is missing now was missing at this time too.
@@ -159,7 +156,7 @@ mod tests {
             [Answer::OtherSubject, Answer::Unknown].map(Some)
         );
         assert_eq!([1, 2].map(|id| ask(&mut cache, id, 11)), [None, None]);
-        cache.set_subjects(1, BTreeSet::from(["t-value".to_owned()]));
+        insert(&mut cache, 1, 1, "t-value");
         assert!(matches!(ask(&mut cache, 1, i64::MAX), Some(Answer::Found(_))));
     }
 
@@ -171,7 +168,10 @@ mod tests {
         (2..50).for_each(|id| insert(&mut cache, id, 2 << 20, "other"));
         (100..5_000).for_each(|id| cache.settle(id, id.into()));
         assert!(
-            cache.bytes <= BYTES_MAX && cache.unknown.len() <= UNKNOWN_MAX && cache.has(1) && cache.has(49)
+            cache.bytes <= BYTES_MAX
+                && cache.unknown.len() <= UNKNOWN_MAX
+                && cache.prolong(1)
+                && cache.prolong(49)
         );
     }
 
@@ -181,5 +181,14 @@ mod tests {
         insert(&mut cache, 1, 1, "t-value");
         assert_eq!([Instant::now(), later, later].map(|now| cache.take_due(1, now)), [false, true, false]);
         assert!(ask(&mut cache, 1, 0).is_some());
+    }
+
+    #[test]
+    fn a_schema_that_was_long_unused_serves_only_after_an_attempt_to_fetch_it() {
+        let mut cache = Cache::default();
+        insert(&mut cache, 1, 1, "t-value");
+        cache.known.values_mut().for_each(|known| known.fetched_at -= 2 * STALE);
+        assert_eq!(ask(&mut cache, 1, 0), None);
+        assert!(cache.prolong(1) && ask(&mut cache, 1, 0).is_some());
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use verbatim_net::client::RegistryLogin;
+use verbatim_net::client::{PropertyError, RegistryLogin};
 
 use crate::remote::lock;
 
@@ -40,5 +40,11 @@ impl Login {
 }
 
 fn read(file: &Path) -> Result<Arc<RegistryLogin>, String> {
-    RegistryLogin::read(file).map(Arc::new).map_err(|error| format!("--registry-config: {error}"))
+    RegistryLogin::read(file).map(Arc::new).map_err(|mut error| {
+        // A password may have been written into any property.
+        if let PropertyError::Wrong { value, .. } = &mut error {
+            *value = None;
+        }
+        format!("--registry-config: {error}")
+    })
 }

@@ -1,13 +1,14 @@
 //! Decides when one registry is asked.
 //!
 //! A question waits for its lane, which it shares only with similar ones. A "no" is asked again after a pause, because another server
-//! of the registry may lag. The lane stays taken meanwhile, so wrong ids limit their own rate.
+//! of the registry may lag. Only a few questions are repeated at once, and the others keep their lanes unless there is room for them
+//! to wait, so wrong ids limit their own rate.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout_at};
 use verbatim_engine::registry::{Answer, PATIENCE, Question};
 use verbatim_monitor::Problem;
@@ -22,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The number of lanes for plausible ids, among which the topics are spread, and how many of them may repeat a question at once.
 const LANES: usize = 32;
 const REPEATING_MAX: usize = 4;
+/// The number of plausible ids that may wait for their second question without keeping a lane.
+const WAITING_MAX: usize = 200;
 /// Registries count their ids up, from 1 or from 100,001. An id is plausible up to this far above the highest known one.
 const PLAUSIBLE_STEP: u32 = 1 << 20;
 /// The time after a request without any response in which producers hardly wait, because their other batches would wait too.
@@ -43,6 +46,7 @@ pub(super) struct Registry {
     implausible: Arc<Semaphore>,
     refreshing: Semaphore,
     repeating: Semaphore,
+    waiting: Semaphore,
     failure: Mutex<Option<(Failure, Instant)>>,
     used_at: Mutex<Instant>,
 }
@@ -59,6 +63,7 @@ impl Registry {
             implausible: lane(),
             refreshing: Semaphore::new(1),
             repeating: Semaphore::new(REPEATING_MAX),
+            waiting: Semaphore::new(WAITING_MAX),
             failure: Mutex::default(),
             used_at: Mutex::new(Instant::now()),
         }
@@ -83,10 +88,10 @@ impl Registry {
     pub(super) async fn refresh(self: Arc<Self>, id: u32) {
         let _turn = self.refreshing.acquire().await;
         // The problem shows a failure. The next use after another interval tries again.
-        _ = self.confirm(&Question { id, ..Question::default() }, true).await;
+        _ = self.confirm(&Question { id, ..Question::default() }, None).await;
     }
 
-    /// Waits for the answer, or else uses the saved schema. A request that has begun continues, so that the retry finds its answer.
+    /// Waits for the answer, or else uses an old or a saved schema. A request that has begun continues, so that the retry finds its answer.
     pub(super) async fn fetch(self: Arc<Self>, question: Question) -> Result<(), String> {
         let is_silent = self.failure_within(SILENCE).is_some_and(|failure| failure.is_silent);
         let patience = if is_silent { BRIEF } else { PATIENCE };
@@ -96,10 +101,7 @@ impl Registry {
                 return Ok(());
             }
             let (registry, question) = (Arc::clone(&self), question.clone());
-            let task = tokio::spawn(async move {
-                let _turn = turn;
-                registry.confirm(&question, false).await
-            });
+            let task = tokio::spawn(async move { registry.confirm(&question, turn.ok()).await });
             task.await.unwrap_or_else(|error| Err(error.to_string()))
         };
         let late = || {
@@ -117,31 +119,34 @@ impl Registry {
     }
 
     /// Asks until the answer is "yes", or has been "no" twice. Pauses after a failure too.
-    async fn confirm(&self, question: &Question, is_refresh: bool) -> Result<(), String> {
+    async fn confirm(
+        &self,
+        question: &Question,
+        mut turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), String> {
         let asked_ms = now_ms();
-        let first = self.ask(question, is_refresh, false).await;
+        let first = self.ask(question, false).await;
         if first == Ok(true) {
             return Ok(());
         }
-        let _turn = self.repeating.acquire().await;
+        let is_plausible =
+            turn.as_ref().is_some_and(|turn| !Arc::ptr_eq(turn.semaphore(), &self.implausible));
+        let place = is_plausible.then(|| self.waiting.try_acquire().ok()).flatten();
+        turn.take_if(|_| place.is_some());
+        let _repeating = self.repeating.acquire().await;
         sleep(PAUSE).await;
-        if !first? && !self.ask(question, is_refresh, true).await? {
+        if !first? && !self.ask(question, true).await? {
             lock(&self.cache).settle(question.id, asked_ms);
         }
         Ok(())
     }
 
     /// Asks once, and returns true for a "yes". Only the last "no" takes anything out of the cache.
-    async fn ask(&self, question: &Question, is_refresh: bool, is_last: bool) -> Result<bool, String> {
-        let (id, needs_schema) = (question.id, is_refresh || !lock(&self.cache).has(question.id));
+    async fn ask(&self, question: &Question, is_last: bool) -> Result<bool, String> {
+        let id = question.id;
+        // A cached schema is fetched too, because a registry that was reset gives its id to another one.
         let asked = async {
-            let schema = match needs_schema {
-                true => match self.api.schema(id).await? {
-                    None => return Ok(None),
-                    schema => schema,
-                },
-                false => None,
-            };
+            let Some(schema) = self.api.schema(id).await? else { return Ok(None) };
             Ok(self.api.subjects(id).await?.map(|subjects| (schema, subjects)))
         };
         let Some((schema, subjects)) = self.noted(question, asked.await)? else {
@@ -152,25 +157,18 @@ impl Registry {
             return Ok(false);
         };
         let is_yes = question.subject.as_ref().is_none_or(|subject| subjects.contains(subject));
-        let source = match &schema {
-            Some(schema) => schema.clone().ok(),
-            None => self.saved.read(id).map(|(source, _)| source),
-        };
-        self.saved.write(id, source.map(|source| (source, subjects.clone())).as_ref());
-        match schema {
-            Some(schema) => lock(&self.cache).insert(id, schema, subjects),
-            None => lock(&self.cache).set_subjects(id, subjects),
-        }
+        self.saved.write(id, schema.clone().ok().map(|source| (source, subjects.clone())).as_ref());
+        lock(&self.cache).insert(id, schema, subjects);
         Ok(is_yes)
     }
 
-    /// Returns `Some` if the saved schema answers the question.
+    /// Returns `Some` if an old or a saved schema answers the question.
     fn restore(&self, question: &Question) -> Option<()> {
-        let is_known = lock(&self.cache).has(question.id);
-        let (source, subjects) = (!is_known).then(|| self.saved.read(question.id))??;
-        let mut cache = lock(&self.cache);
-        cache.insert(question.id, Ok(source), subjects);
-        cache.answer(question).map(drop)
+        if !lock(&self.cache).prolong(question.id) {
+            let (source, subjects) = self.saved.read(question.id)?;
+            lock(&self.cache).insert(question.id, Ok(source), subjects);
+        }
+        lock(&self.cache).answer(question).map(drop)
     }
 
     fn failure_within(&self, time: Duration) -> Option<Failure> {
