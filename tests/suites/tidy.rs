@@ -54,7 +54,10 @@ const KNOWS: &[(&str, &str)] = &[
     ("host/log", "batch contract"),
     ("host/metadata", "batch net protocol"),
     ("host/mirror", "batch client compression monitor net protocol"),
-    ("host/modules", "artifact batch broker client compression engine harness log mirror monitor protocol"),
+    (
+        "host/modules",
+        "artifact batch broker client compression engine harness log mirror monitor net protocol",
+    ),
     ("host/monitor", "net"),
     ("host/net", "protocol"),
     ("host/protocol", "contract"),
