@@ -91,7 +91,7 @@ fn random_text(rng: &mut Rng) -> String {
     (0..rng.usize(..40)).map(|_| if rng.u8(..20) == 0 { rng.char(..) } else { rng.alphanumeric() }).collect()
 }
 
-/// Changes, inserts or removes a few bytes.
+/// Changes a few bytes, or inserts or removes them.
 fn damaged(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..rng.usize(1..3) {
