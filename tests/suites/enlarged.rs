@@ -76,7 +76,7 @@ fn small(records: i32) -> anyhow::Result<Vec<u8>> {
     Ok(records.fold(BatchBuilder::new(0), BatchBuilder::record).build()?)
 }
 
-/// librdkafka fills its batches up to a million bytes, and never divides one.
+/// Sends the batches of librdkafka, which fills them up to a million bytes and never divides one.
 fn a_backlog_is_stored(kcat: &Tool, address: &str, client: &Client) -> anyhow::Result<()> {
     let lines = |value: &str| {
         let line =

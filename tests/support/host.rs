@@ -164,9 +164,12 @@ impl Home {
         command.args(["--listen", &self.address.to_string()]).args(&self.arguments);
         let output = File::options().append(true).create(true).open(&log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        // A host opens its port before its control socket. One that joins a cluster may wait for it in between.
+        let is_joined = self.arguments.iter().any(|argument| argument.starts_with("--join"));
+        let earlier_bytes = (is_ordinary && !is_joined).then(|| read_log(&log).len());
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         let mut host = Host { child, address: self.address, log, data: self.data() };
-        match host.wait_until_ready() {
+        match host.wait_until_ready(earlier_bytes) {
             Ok(()) => {
                 if is_ordinary {
                     compiled::keep(&host.data);
@@ -310,13 +313,23 @@ impl Host {
         })
     }
 
-    fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+    /// Waits for the port, and with the length of the earlier log also for the line that ends the start.
+    fn wait_until_ready(&mut self, earlier_bytes: Option<usize>) -> anyhow::Result<()> {
         let address = self.address;
         crate::wait_for("answer of the host", PATIENCE, || {
             if let Some(status) = self.child.try_wait()? {
                 bail!("the host ended: {status}");
             }
-            Ok(TcpStream::connect(address).ok().map(drop))
+            let has_started = |begin| {
+                let log = self.log();
+                log.get(begin..)
+                    .is_some_and(|new| new.contains(" serves on ") || new.contains(r#""listeners":{"#))
+            };
+            Ok(earlier_bytes
+                .is_none_or(has_started)
+                .then(|| TcpStream::connect(address).ok())
+                .flatten()
+                .map(drop))
         })
     }
 }

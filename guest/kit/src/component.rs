@@ -5,7 +5,6 @@ pub mod bindings;
 mod convert;
 mod imports;
 mod panics;
-pub(crate) mod registry;
 pub mod rule;
 
 use alloc::string::String;

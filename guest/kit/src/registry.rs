@@ -22,6 +22,8 @@
 //! assert_eq!(judge(record), Verdict::Accept);
 //! ```
 
+#[cfg(target_arch = "wasm32")]
+mod host;
 #[cfg(not(target_arch = "wasm32"))]
 mod simulated;
 
@@ -33,8 +35,6 @@ use core::fmt;
 use self::simulated as host;
 #[cfg(not(target_arch = "wasm32"))]
 pub use self::simulated::simulate;
-#[cfg(target_arch = "wasm32")]
-use crate::component::registry as host;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

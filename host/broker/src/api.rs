@@ -55,6 +55,7 @@ mod names;
 mod operations;
 mod route;
 mod size;
+mod submissions;
 
 use std::future::Future;
 use std::sync::Arc;

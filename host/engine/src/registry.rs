@@ -26,8 +26,11 @@ pub trait Registries: Debug + Send + Sync {
     /// Returns the answer if it is known. Must not block.
     fn cached(&self, question: &Question) -> Option<Answer>;
 
-    /// Asks the registry, so that [`Self::cached`] has the answer. Ends within [`PATIENCE`].
+    /// Asks the registry, so that [`Self::cached`] has the answer. Ends within [`PATIENCE`], and continues if nobody waits for it.
     fn fetch(&self, question: Question) -> Fetched;
+
+    /// Checks that a registry answers. A failure raises no alert, because the address may be mistyped.
+    fn probe(&self, registry: &str) -> Fetched;
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,9 +90,10 @@ pub struct Awaited {
 impl Awaited {
     /// Waits until the batch can be judged again, unless its request, which arrived at `begun`, has waited enough.
     pub async fn wait(self, begun: Instant) -> Result<(), String> {
-        let id = self.question.id;
+        // The producer's retry finds the answer, even if this request cannot wait for it.
+        let (id, fetching) = (self.question.id, self.registries.fetch(self.question));
         let fetched = match begun.elapsed() < PATIENCE {
-            true => self.registries.fetch(self.question).await,
+            true => fetching.await,
             false => Err("the request has waited too long for other schemas".to_owned()),
         };
         fetched.map_err(|cause| format!("the schema with id {id} cannot be checked yet: {cause}"))

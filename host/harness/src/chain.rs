@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use verbatim_engine::contract::{Description, Position, Replica};
+use verbatim_engine::registry::Awaited;
 use verbatim_engine::{Call, Denied, Judge, Judged, Memory, NotJoined, RefusedRecord};
 
 pub(crate) struct Chain {
@@ -45,6 +46,10 @@ impl Judge<Memory> for Chain {
 
     fn refused_records(&self) -> Vec<RefusedRecord> {
         self.refused.clone()
+    }
+
+    fn awaited(&self) -> Option<Awaited> {
+        self.rule.as_ref()?.awaited()
     }
 
     fn memory_bytes(&self) -> usize {

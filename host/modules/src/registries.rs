@@ -63,6 +63,14 @@ impl Registries {
         Ok(Arc::clone(all.entry(address.to_owned()).or_insert_with(new)))
     }
 
+    fn spawn(
+        &self,
+        work: Result<impl Future<Output = Result<(), String>> + Send + 'static, String>,
+    ) -> Fetched {
+        let task = work.and_then(|work| Ok(self.runtime()?.spawn(work)));
+        Box::pin(async { task?.await.map_err(|_| "the process is ending".to_owned())? })
+    }
+
     fn runtime(&self) -> Result<&Runtime, String> {
         let start =
             || Builder::new_multi_thread().worker_threads(1).thread_name("registry").enable_all().build();
@@ -88,10 +96,11 @@ impl contract::Registries for Registries {
     }
 
     fn fetch(&self, question: Question) -> Fetched {
-        let task = self
-            .open(&question.registry)
-            .and_then(|registry| Ok(self.runtime()?.spawn(registry.fetch(question))));
-        Box::pin(async { task?.await.map_err(|_| "the process is ending".to_owned())? })
+        self.spawn(self.open(&question.registry).map(|registry| registry.fetch(question)))
+    }
+
+    fn probe(&self, registry: &str) -> Fetched {
+        self.spawn(self.open(registry).map(Registry::probe))
     }
 }
 
@@ -107,3 +116,7 @@ impl fmt::Debug for Registries {
         formatter.debug_struct("Registries").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests;

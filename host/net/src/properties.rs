@@ -238,6 +238,10 @@ impl Properties {
         self.values.contains_key(name)
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.values.keys().map(String::as_str)
+    }
+
     /// Returns true if a property for TLS or SASL is set.
     pub(crate) fn has_security(&self) -> bool {
         self.values.keys().any(|name| names::is_security_of_any(name))

@@ -24,8 +24,6 @@
 //! Not supported: transactional batches on normal topics, which the module refuses (53) because there is no
 //! transaction coordinator; current leader and node endpoints (v10).
 
-mod submissions;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -44,7 +42,7 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::tag::{self, AnswerTag, RequestTag, TagError};
 
-use self::submissions::Submissions;
+use super::submissions::Submissions;
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::{PartitionId, Snapshot, Topic};

@@ -248,18 +248,24 @@ async fn the_limits_apply_to_stored_batches() {
         batch(0, 0, &[&value])
     };
     let each = ("redact.mask.json", "$.mask[*]");
-    let (sent, large) = (grows(300), grows(450));
-    let (fits, too_small) = ((sent.len() + 4 * 300 + 5).to_string(), (sent.len() + 100).to_string());
+    let (short, sent, large) = (grows(1), grows(300), grows(450));
+    let [too_small, tight, fits] =
+        [short.len(), sent.len(), sent.len() + 4 * 300 + 5].map(|len| len.to_string());
     host.create("fits", 1, &[ALLOW, each, ("max.message.bytes", &fits)]).await;
+    host.create("tight", 1, &[ALLOW, each, ("max.message.bytes", &tight)]).await;
     host.create("message", 1, &[ALLOW, each, ("max.message.bytes", &too_small)]).await;
     host.create("segment", 1, &[ALLOW, each, ("segment.bytes", &too_small)]).await;
     host.exact("copy", &[ALLOW, each]).await;
-    assert_eq!(host.produce("fits", &sent, None).await.error_code, 0);
+    for (name, codec) in [("fits", Codec::None), ("tight", Codec::Gzip)] {
+        assert_eq!(host.produce(name, &sent, None).await.error_code, 0);
+        let stored = host.fetch(name, Fetch::at(0)).await.records.unwrap();
+        assert_eq!(Batch::parse(&stored).unwrap().header().attributes.codec().unwrap(), codec);
+    }
     assert!(large.len() < cap);
     let tag = order((0, -1), (1, 0));
     for (name, sent, tag, code, part) in [
-        ("message", &sent, None, 10, "max.message.bytes"),
-        ("segment", &sent, None, 18, "segment.bytes"),
+        ("message", &short, None, 10, "max.message.bytes"),
+        ("segment", &short, None, 18, "segment.bytes"),
         ("copy", &large, Some(&tag), 10, "exact topics"),
     ] {
         let response = host.produce(name, sent, tag).await;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, value_parser};
 use serde::Serialize;
 use verbatim_admin::connect::{Bootstrap, connect};
@@ -192,7 +192,7 @@ fn sample(record: &Record) -> Sample {
 }
 
 impl Verdicts {
-    pub(super) fn of(samples: &Found, judge: &mut dyn Judge<Memory>) -> Self {
+    pub(super) fn of(samples: &Found, judge: &mut dyn Judge<Memory>) -> anyhow::Result<Self> {
         let mut all = Self::default();
         let value = |sample: &Sample| {
             sample.value.as_deref().map_or("null".into(), String::from_utf8_lossy).into_owned()
@@ -200,6 +200,7 @@ impl Verdicts {
         for (place, sample) in samples.iter() {
             let fate = sample.fate(judge);
             let (count, detail) = match &fate {
+                Fate::Refused(text) if judge.awaited().is_some() => bail!("{place} has no verdict: {text}"),
                 Fate::Refused(text) => (&mut all.refused, text.clone()),
                 Fate::Changed(changed) => (&mut all.changed, value(changed)),
                 Fate::Dropped => (&mut all.dropped, String::new()),
@@ -219,7 +220,7 @@ impl Verdicts {
                 });
             }
         }
-        all
+        Ok(all)
     }
 
     pub(super) fn lines(&self) -> Vec<String> {

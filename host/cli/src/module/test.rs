@@ -78,7 +78,7 @@ impl Test {
                 let subject = self.samples.subject(&module)?;
                 inspection = Some(module.inspect().clone());
                 if let Some(samples) = &samples {
-                    verdicts = Some(Verdicts::of(samples, self.samples.judge(&subject)?.as_mut()));
+                    verdicts = Some(Verdicts::of(samples, self.samples.judge(&subject)?.as_mut())?);
                 }
                 self.judged(&subject, scenarios.as_ref())
             }

@@ -14,7 +14,7 @@ use super::rule::{self, Rule};
 use super::sandbox::{self, Sandbox};
 use super::state::State;
 use super::{Engine, Instance, Limits, LoadError};
-use crate::registry::{ADDRESS_KEY, Question, block_on};
+use crate::registry::{ADDRESS_KEY, block_on};
 use crate::{Digest, Failure, Misconfigured, Partition};
 
 const PACKAGE: &str = "verbatim:produce/";
@@ -169,12 +169,7 @@ impl Module {
         let Some(((_, registry), registries)) = found.zip(self.shared.engine.registries()) else {
             return Ok(());
         };
-        // No schema has the id 0.
-        block_on(registries.fetch(Question {
-            registry: registry.clone(),
-            since_ms: i64::MAX,
-            ..Question::default()
-        }))
+        block_on(registries.probe(registry))
     }
 }
 

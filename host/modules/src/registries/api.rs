@@ -59,13 +59,33 @@ struct Error {
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) text: String,
-    /// True if no server has responded at all.
-    pub(super) is_silent: bool,
+    pub(super) kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// No server has responded at all.
+    Silent,
+    Refused,
+    /// The schema is at fault, so that asking again would not help.
+    Unusable,
+}
+
+impl Failure {
+    fn unusable(text: impl Into<String>) -> Self {
+        Self { text: text.into(), kind: Kind::Unusable }
+    }
+
+    fn too_large() -> Self {
+        Self::unusable(format!(
+            "it has more than {BYTES_MAX} bytes or {REFERENCES_MAX} references, with all that it refers to"
+        ))
+    }
 }
 
 impl From<String> for Failure {
     fn from(text: String) -> Self {
-        Self { text, is_silent: false }
+        Self { text, kind: Kind::Refused }
     }
 }
 
@@ -90,6 +110,13 @@ impl Api {
 
     /// Returns `None` if the id is unknown.
     pub(super) async fn schema(&self, id: u32) -> Result<Option<Usable>, Failure> {
+        match self.source(id).await {
+            Err(Failure { text, kind: Kind::Unusable }) => Ok(Some(Err(text))),
+            other => other.map(|found| found.map(Ok)),
+        }
+    }
+
+    async fn source(&self, id: u32) -> Result<Option<Source>, Failure> {
         let Some(root) = self.get::<Registered>(&format!("/schemas/ids/{id}")).await? else {
             return Ok(None);
         };
@@ -100,7 +127,7 @@ impl Api {
             match steps.pop() {
                 None => {
                     let format = root.schema_type.unwrap_or_else(|| "AVRO".to_owned());
-                    return Ok(Some(Ok(Source { format, text: root.schema, references })));
+                    return Ok(Some(Source { format, text: root.schema, references }));
                 }
                 Some(Step::Add(name, text)) => references.push((name, text)),
                 Some(Step::Fetch(reference)) if names.insert(reference.name.clone()) => {
@@ -112,9 +139,7 @@ impl Api {
                 Some(Step::Fetch(_)) => {}
             }
         }
-        Ok(Some(Err(format!(
-            "it has more than {BYTES_MAX} bytes or {REFERENCES_MAX} references, with all that it refers to"
-        ))))
+        Err(Failure::too_large())
     }
 
     /// Returns the subjects of which a schema is a version, or `None` if the id is unknown.
@@ -127,14 +152,14 @@ impl Api {
         &self,
         Reference { subject, version, .. }: &Reference,
     ) -> Result<Registered, Failure> {
-        let missing = || "it lacks a schema to which another one refers".to_owned();
+        let missing = || Failure::unusable("it refers to a schema that the registry lacks");
         // A proxy would resolve these as folders.
         let subject = Some(subject)
             .filter(|subject| !["", ".", ".."].contains(&subject.as_str()))
             .ok_or_else(missing)?;
         let path =
             format!("/subjects/{}/versions/{version}?deleted=true", utf8_percent_encode(subject, RESERVED));
-        Ok(self.get(&path).await?.ok_or_else(missing)?)
+        self.get(&path).await?.ok_or_else(missing)
     }
 
     /// Tries each address until one has an answer.
@@ -142,8 +167,9 @@ impl Api {
         let (login, mut failure) = (self.login.current(), Failure::from(String::new()));
         let urls = self.urls.iter().enumerate().cycle().skip(self.preferred.load(Relaxed));
         for (place, url) in urls.take(self.urls.len()) {
-            let response = login.get(url, path).await.map_err(|text| Failure { text, is_silent: true });
-            match response.and_then(|(status, body)| Ok(read(status, &body)?)) {
+            let response = login.get(url, path).await.map_err(|text| Failure { text, kind: Kind::Silent });
+            match response.and_then(|(status, body)| Ok(read(status, &body.ok_or_else(Failure::too_large)?)?))
+            {
                 Ok(answer) => {
                     self.preferred.store(place, Relaxed);
                     return Ok(answer);

@@ -14,7 +14,7 @@ use verbatim_engine::registry::{Answer, PATIENCE, Question};
 use verbatim_monitor::Problem;
 use verbatim_protocol::clock::now_ms;
 
-use super::api::{Api, Failure};
+use super::api::{Api, Failure, Kind};
 use super::cache::Cache;
 use super::saved::Saved;
 use crate::remote::lock;
@@ -32,8 +32,6 @@ const SILENCE: Duration = Duration::from_secs(10);
 const BRIEF: Duration = Duration::from_millis(100);
 /// The time for which a failure is a problem if nothing is asked since.
 const SHOWN: Duration = Duration::from_secs(600);
-/// The arrival that the engine states when it only checks that a registry answers.
-const PROBE_MS: i64 = i64::MAX;
 const REMEDY: &str = "Restore the access to the registry. Known schemas keep working, and producers of others get a retriable error.";
 
 pub(super) struct Registry {
@@ -47,7 +45,8 @@ pub(super) struct Registry {
     refreshing: Semaphore,
     repeating: Semaphore,
     waiting: Semaphore,
-    failure: Mutex<Option<(Failure, Instant)>>,
+    /// The last failure, with its time and the id that was asked for.
+    failure: Mutex<Option<(Failure, Instant, u32)>>,
     used_at: Mutex<Instant>,
 }
 
@@ -91,9 +90,14 @@ impl Registry {
         _ = self.confirm(&Question { id, ..Question::default() }, None).await;
     }
 
+    pub(super) async fn probe(self: Arc<Self>) -> Result<(), String> {
+        // No schema has the id 0.
+        self.api.schema(0).await.map(drop).map_err(|failure| self.explained(failure).text)
+    }
+
     /// Waits for the answer, or else uses an old or a saved schema. A request that has begun continues, so that the retry finds its answer.
     pub(super) async fn fetch(self: Arc<Self>, question: Question) -> Result<(), String> {
-        let is_silent = self.failure_within(SILENCE).is_some_and(|failure| failure.is_silent);
+        let is_silent = self.failure_within(SILENCE).is_some_and(|failure| failure.kind == Kind::Silent);
         let patience = if is_silent { BRIEF } else { PATIENCE };
         let asked = async {
             let turn = self.lane(&question).acquire_owned().await;
@@ -149,7 +153,7 @@ impl Registry {
             let Some(schema) = self.api.schema(id).await? else { return Ok(None) };
             Ok(self.api.subjects(id).await?.map(|subjects| (schema, subjects)))
         };
-        let Some((schema, subjects)) = self.noted(question, asked.await)? else {
+        let Some((schema, subjects)) = self.noted(id, asked.await)? else {
             if is_last {
                 lock(&self.cache).forget(id);
                 self.saved.write(id, None);
@@ -172,26 +176,31 @@ impl Registry {
     }
 
     fn failure_within(&self, time: Duration) -> Option<Failure> {
-        lock(&self.failure).clone().filter(|(_, at)| at.elapsed() < time).map(|(failure, _)| failure)
+        lock(&self.failure).clone().filter(|(_, at, _)| at.elapsed() < time).map(|(failure, ..)| failure)
+    }
+
+    fn explained(&self, failure: Failure) -> Failure {
+        Failure { text: format!("cannot ask the schema registry {}: {}", self.api, failure.text), ..failure }
     }
 
     /// Remembers and logs the beginning and the end of failures.
-    fn noted<T>(&self, question: &Question, result: Result<T, Failure>) -> Result<T, String> {
-        let result = result.map_err(|failure| Failure {
-            text: format!("cannot ask the schema registry {}: {}", self.api, failure.text),
-            ..failure
-        });
-        // A deployment reports its own failure, and a mistyped address must not raise an alert.
-        if question.since_ms == PROBE_MS && result.is_err() {
-            return result.map_err(|failure| failure.text);
-        }
-        let now = result.as_ref().err().map(|failure| (failure.clone(), Instant::now()));
-        match (std::mem::replace(&mut *lock(&self.failure), now), &result) {
-            (None, Err(failure)) => {
-                tracing::warn!(problem = failure.text, remedy = REMEDY, "a problem has begun")
+    fn noted<T>(&self, id: u32, result: Result<T, Failure>) -> Result<T, String> {
+        let (result, mut last) = (result.map_err(|failure| self.explained(failure)), lock(&self.failure));
+        match &result {
+            Err(failure) => {
+                if last.replace((failure.clone(), Instant::now(), id)).is_none() {
+                    tracing::warn!(problem = failure.text, remedy = REMEDY, "a problem has begun");
+                }
             }
-            (Some(_), Ok(_)) => tracing::info!(registry = %self.api, "the schema registry answers again"),
-            _ => {}
+            Ok(_) => {
+                // An error may concern only one id, whose producer keeps asking.
+                let has_ended = |(failure, at, failed): &mut (Failure, Instant, u32)| {
+                    failure.kind == Kind::Silent || *failed == id || at.elapsed() > SILENCE
+                };
+                if last.take_if(has_ended).is_some() {
+                    tracing::info!(registry = %self.api, "the schema registry answers again");
+                }
+            }
         }
         result.map_err(|failure| failure.text)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
@@ -85,5 +85,9 @@ async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let status = response.status();
     let body = Limited::new(response.into_body(), bytes_max).collect().await;
     connection.abort();
-    Ok((status, body.map_err(Failure::temporary)?.to_bytes()))
+    let body = body.map_err(|error| {
+        let status = error.is::<LengthLimitError>().then_some(StatusCode::PAYLOAD_TOO_LARGE);
+        Failure { status, ..Failure::temporary(error) }
+    });
+    Ok((status, body?.to_bytes()))
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Request, Uri};
 
+use super::failure::Failure;
 use super::http;
 use super::tls::Tls;
 use crate::properties::{Properties, PropertyError};
@@ -105,8 +106,9 @@ impl RegistryLogin {
         Ok(Self { urls: Some(urls), headers: headers(&own)?, tls })
     }
 
-    /// Requests a path, whose parts must be encoded already, and returns the status and the body. Follows no redirection.
-    pub async fn get(&self, url: &RegistryUrl, path: &str) -> Result<(u16, Bytes), String> {
+    /// Requests a path, whose parts must be encoded already, and returns the status, and the body unless it is too large. Follows
+    /// no redirection.
+    pub async fn get(&self, url: &RegistryUrl, path: &str) -> Result<(u16, Option<Bytes>), String> {
         if self.urls.as_ref().is_some_and(|urls| !urls.contains(url)) {
             return Err(format!("this address is not in {URL} of the file of --registry-config"));
         }
@@ -119,12 +121,16 @@ impl RegistryLogin {
         let request =
             self.headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
         let request = request.body(String::new()).map_err(|error| error.to_string())?;
-        let (status, body) = http::ask_within(request, tls, PATIENCE, RESPONSE_BYTES_MAX).await?;
-        Ok((status.as_u16(), body))
+        match http::ask_within(request, tls, PATIENCE, RESPONSE_BYTES_MAX).await {
+            Ok((status, body)) => Ok((status.as_u16(), Some(body))),
+            Err(Failure { status: Some(status), .. }) => Ok((status.as_u16(), None)),
+            Err(failure) => Err(failure.text),
+        }
     }
 }
 
-fn headers(properties: &Properties) -> Result<Vec<(&'static str, HeaderValue)>, PropertyError> {
+/// Finds the mistakes that would only show as the registry's refusal.
+fn check_login(properties: &Properties) -> Result<(), PropertyError> {
     for (source, supported, needed) in SOURCES {
         match properties.text(&[source]) {
             Some(other) if !other.eq_ignore_ascii_case(supported) => {
@@ -136,6 +142,29 @@ fn headers(properties: &Properties) -> Result<Vec<(&'static str, HeaderValue)>, 
             _ => {}
         }
     }
+    let is_known = |name: &str| {
+        SOURCES.iter().any(|(source, _, needed)| [*source, *needed].contains(&name))
+            || CLOUD.iter().any(|(known, _)| *known == name)
+    };
+    let is_of_login =
+        |name: &str| ["basic", "bearer"].iter().any(|begin| name.to_lowercase().starts_with(begin));
+    if let Some(name) = properties.names().find(|name| is_of_login(name) && !is_known(name))
+        && ![USER_INFO, TOKEN].iter().any(|login| properties.has(login))
+    {
+        return Err(PropertyError::hidden(name, format!("replaced by {USER_INFO} or {TOKEN}")));
+    }
+    for name in [USER_INFO, TOKEN] {
+        let is_quoted =
+            |text: &str| ['"', '\''].iter().any(|&quote| text.starts_with(quote) && text.ends_with(quote));
+        if properties.text(&[name]).is_some_and(is_quoted) {
+            return Err(PropertyError::hidden(name, "written without quotes around it"));
+        }
+    }
+    Ok(())
+}
+
+fn headers(properties: &Properties) -> Result<Vec<(&'static str, HeaderValue)>, PropertyError> {
+    check_login(properties)?;
     let login = match (properties.text(&[USER_INFO]), properties.text(&[TOKEN])) {
         (Some(_), Some(_)) => {
             return Err(PropertyError::hidden(TOKEN, format!("left out if {USER_INFO} is set")));
@@ -215,6 +244,8 @@ mod tests {
             ("url=http://r\nbasic.auth.user.info=hunter2", "must be USER:PASSWORD"),
             ("url=http://r\nbasic.auth.credentials.source=SASL_INHERIT", "must be USER_INFO"),
             ("url=http://r\nbearer.auth.credentials.source=STATIC_TOKEN", "bearer.auth.token is missing"),
+            ("url=http://r\nbasic.auth.userinfo=ann:hunter2", "must be replaced by basic.auth.user.info"),
+            ("url=http://r\nbasic.auth.user.info=\"ann:hunter2\"", "without quotes"),
             ("url=https://r\nschema.registry.ssl.truststore.location=/absent", "/absent"),
         ] {
             let error = read(text).unwrap_err();

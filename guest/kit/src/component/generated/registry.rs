@@ -10,7 +10,7 @@ pub mod verbatim {
         ///
         /// A rule that imports this interface has the key `registry`, with the registry's address. The host reads that
         /// key itself, and does not pass it to `configure`. It calls `configure` before the records of each request,
-        /// and all answers stay the same until the next call. The functions are available only during `judge`.
+        /// and the schema of an id stays the same until the next call. The functions are available only during `judge`.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod schemas {
             #[used]

@@ -1,14 +1,14 @@
-//! The calls of [`crate::registry`] into the host.
+//! The calls into the host.
 
-use super::bindings::with_registry::verbatim::registry::schemas;
-pub(crate) use super::bindings::with_registry::verbatim::registry::schemas::topic;
-use crate::registry::{Format, Missing, Schema};
+use super::{Format, Missing, Schema};
+use crate::component::bindings::with_registry::verbatim::registry::schemas;
+pub(super) use crate::component::bindings::with_registry::verbatim::registry::schemas::topic;
 
-pub(crate) fn fingerprint(id: u32) -> Result<u64, Missing> {
+pub(super) fn fingerprint(id: u32) -> Result<u64, Missing> {
     schemas::fingerprint(id).map_err(missing)
 }
 
-pub(crate) fn get(id: u32) -> Result<Schema, Missing> {
+pub(super) fn get(id: u32) -> Result<Schema, Missing> {
     let schemas::Schema { format, text, references } = schemas::get(id).map_err(missing)?;
     let format = match format {
         schemas::Format::Avro => Format::Avro,
@@ -18,7 +18,7 @@ pub(crate) fn get(id: u32) -> Result<Schema, Missing> {
     Ok(Schema { format, text, references: references.into_iter().map(|one| (one.name, one.text)).collect() })
 }
 
-pub(crate) fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
+pub(super) fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
     schemas::has_subject(id, subject).map_err(missing)
 }
 

@@ -1,4 +1,4 @@
-//! Queues the parts of a request on their append threads, which never wait for a schema registry.
+//! Queues the parts of a produce request on their append threads, which never wait for a schema registry.
 
 use std::time::Instant;
 
