@@ -74,3 +74,4 @@ mod status_page;
 mod tidy;
 mod upgrades;
 mod verify;
+mod waves;

@@ -16,9 +16,9 @@ suites() {
     mirror) echo 'mirror_[a-z]*|inventory|verify|reader|compaction|redact|promote' ;;
     sources) echo 'sources|secured|kerberos' ;;
     cluster) echo 'cluster' ;;
-    modules) echo 'module_[a-z]*|rules|misbehaving|busy|no_compiler' ;;
+    modules) echo 'module_[a-z]*|rules|schemas|enlarged|misbehaving|busy|no_compiler' ;;
     gateway) echo 'gateway[a-z_]*' ;;
-    live) echo 'live' ;;
+    live) echo 'live|waves' ;;
     packages) echo 'packages' ;;
     esac
 }

@@ -55,6 +55,7 @@ mod source;
 mod status;
 mod target;
 mod verification;
+mod waves;
 mod write_intervals;
 
 use tokio::sync::watch;
@@ -68,6 +69,7 @@ pub use leftovers::LeftBehind;
 pub use plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
+pub use waves::{Application, Wave};
 
 /// A migration in one direction.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! The metrics, the health and the status page of a gateway.
 
 mod metrics;
+mod waves;
 
 use std::fmt;
 
@@ -42,6 +43,7 @@ impl Site for Shared {
             "stage": self.switch.gate.stage(),
             "last_switch": route.last_switch(),
             "last_attempt": route.last_attempt(now_ms()),
+            "order": self.target.is_some().then(|| waves::shown(era.site.waves())),
             "clients": Listed::new(self.clients.all(), LISTED_MAX),
             "connections": self.counters.connections(),
             "accepted_batches": self.counters.accepted.get(),

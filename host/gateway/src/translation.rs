@@ -85,6 +85,7 @@ pub(crate) fn shapes(key: i16) -> Option<Shapes> {
 pub(crate) struct Exchange<'a, 'b> {
     pub(crate) shared: &'a Shared,
     pub(crate) era: &'a Era,
+    pub(crate) application: &'a str,
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) shapes: Shapes,

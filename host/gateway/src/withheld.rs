@@ -36,7 +36,7 @@ pub(crate) const STAYED_REMEDY: &str = "Move it with `verbatim migrate`, or let 
 const OWN: &str = "this topic has the rules and the route of the gateways; change it directly at the cluster";
 const REFUSED: i16 = ErrorCode::TopicAuthorizationFailed.number();
 const POLICY_VIOLATION: i16 = 44;
-const TOPIC: i8 = 2;
+pub(crate) const TOPIC: i8 = 2;
 
 pub(crate) struct Protected<'a> {
     /// The id of the topic of the gateways.

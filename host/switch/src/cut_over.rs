@@ -34,6 +34,7 @@ use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::survey::{Scope, Survey};
 use crate::usage::Resource;
+use crate::waves::Waves;
 use crate::{lock, named, settlement};
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -126,7 +127,12 @@ impl CutOver {
                     report.checked.as_ref().is_some_and(|checked| checked.problems.is_empty())
                 };
                 if reports.iter().all(is_final) || begun.elapsed() > REPORTED_MAX {
-                    return Ok(found);
+                    let mut observation = source.observation();
+                    observation.accesses.retain(|one| !one.is_of_topic() || scope.topics.contains(&one.name));
+                    return Ok(Findings {
+                        waves: Waves::new(&observation, &scope.topics, &found.clients),
+                        ..found
+                    });
                 }
                 sleep(PAUSE).await;
             }

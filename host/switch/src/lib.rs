@@ -7,10 +7,13 @@
 //! - [`CutOver`] is the command's part. It stops the clients, and writes the [`Handover`] that they need at the other cluster.
 //! - [`Participant`] is a gateway's part. It opens and closes the [`Gate`], moves the groups, and acts for a command that has died.
 //! - [`FailOver`] takes the place of a switch if one of the clusters is lost.
+//! - [`Waves`] orders the applications by what the gateways have seen them read and write.
 //!
 //! The rules are in the same topic as the route, so this crate also has the only reader of that topic, and the only lease of a gateway.
 #![expect(missing_docs, reason = "only the crates of this workspace use it")]
 
+mod accesses;
+mod applications;
 mod coordinators;
 mod cut_over;
 mod ends;
@@ -38,7 +41,9 @@ mod successors;
 mod survey;
 mod transactors;
 mod usage;
+mod waves;
 
+pub use accesses::Operation;
 pub use coordinators::KeyType;
 pub use cut_over::{CutOver, Findings};
 pub use ends::Ends;
@@ -57,6 +62,7 @@ pub use store::Entry;
 pub use survey::Scope;
 pub use transactors::PRODUCER_FENCED;
 pub use usage::{Membership, Resource, Usage};
+pub use waves::{Application, Wave, Waves};
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)

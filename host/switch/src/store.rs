@@ -10,6 +10,7 @@
 //! | `origin` | the cluster from which the rules in force were copied |
 //! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
+//! | `used/access/APPLICATION OPERATION NAME` | the same for one application, with tabs between the parts |
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
 //! | `era/ERA/lost/PIECE` | a piece of the [`Losses`](crate::Losses) of a fail-over |
 //! | `era/ERA/idle/ROUND/TRANSACTIONAL-ID` | a [`Transactor`](crate::Transactor) from before the hold |

@@ -27,18 +27,22 @@ pub enum Resource {
     /// By the ids that the clients know.
     Member,
     Producer,
+    /// One of the first three by one application.
+    Access,
 }
 
 impl Resource {
-    const ALL: [Self; 5] = [Self::Topic, Self::Group, Self::TransactionalId, Self::Member, Self::Producer];
+    const ALL: [Self; 6] =
+        [Self::Topic, Self::Group, Self::TransactionalId, Self::Member, Self::Producer, Self::Access];
 
-    fn key(self, name: &str) -> String {
+    pub(crate) fn key(self, name: &str) -> String {
         let kind = match self {
             Self::Topic => "topic",
             Self::Group => "group",
             Self::TransactionalId => "transactional-id",
             Self::Member => "member",
             Self::Producer => "producer",
+            Self::Access => "access",
         };
         format!("{USED}{kind}/{name}")
     }
@@ -49,7 +53,7 @@ impl Resource {
     }
 
     /// Returns the age at which a use is forgotten. Kafka forgets offsets and transactional ids after a week.
-    const fn kept_ms(self) -> i64 {
+    pub(crate) const fn kept_ms(self) -> i64 {
         60 * MINUTE_MS * if matches!(self, Self::Member | Self::Producer) { 2 } else { 7 * 24 }
     }
 }
@@ -59,6 +63,9 @@ pub(crate) struct Use {
     pub(crate) at_ms: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) classic: Option<Membership>,
+    /// The first time of an access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_ms: Option<i64>,
 }
 
 /// The facts about a member with the classic protocol that its coordinator does not describe.
@@ -113,7 +120,7 @@ impl Usage {
             let key = Resource::TransactionalId.key(transactional_id);
             let is_due =
                 self.site.store.content().records.get(&key).is_some_and(|record| record.offset < below);
-            lock(&self.pending).extend(is_due.then(|| (key, Use { at_ms: now_ms(), classic: None })));
+            lock(&self.pending).extend(is_due.then(|| (key, Use { at_ms: now_ms(), ..Use::default() })));
         }
     }
 
@@ -133,7 +140,8 @@ impl Usage {
     ) {
         let (key, mut pending) = (resource.key(name), lock(&self.pending));
         let last = pending.get(&key).cloned().or_else(|| self.site.store.get(&key)).unwrap_or_default();
-        let now = Use { at_ms: now_ms(), classic: change(last.classic.clone()) };
+        let first_ms = (resource == Resource::Access).then(|| last.first_ms.unwrap_or_else(now_ms));
+        let now = Use { at_ms: now_ms(), classic: change(last.classic.clone()), first_ms };
         let is_new =
             now.classic != last.classic || !pending.contains_key(&key) && !self.is_fresh(resource, &key);
         if is_new && !name.is_empty() && !name.contains('\0') {

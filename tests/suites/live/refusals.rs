@@ -17,7 +17,7 @@ pub(super) fn the_plan_lists_the_clients(site: &Site, fleet: &Fleet) -> anyhow::
     let ports = site.gateways.iter().map(|gateway| format!(":{}\"", gateway.address().port()));
     let listed = Vec::from_iter(fleet.instances(|_| true).into_iter().chain(ports));
     plan(site, EVERYTHING, 0, &Vec::from_iter(listed.iter().map(String::as_str)))?
-        .says(&[r#""bypassing":[]"#])
+        .says(&[r#""bypassing":[]"#, r#""applications":[{"name":"limited","#, "share the login limited"])
         .map(drop)
 }
 

@@ -12,6 +12,7 @@ use super::config::{LiveOptions, MigrationConfig};
 use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, Step};
 use super::report::Report;
 use super::roles::Roles;
+use super::waves::Wave;
 use crate::patience::Patience;
 
 pub(super) fn scope(config: &MigrationConfig, topics: BTreeSet<String>, readers: BTreeSet<String>) -> Scope {
@@ -63,7 +64,14 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
     });
     let (clients, pause_ms) =
         (clients.collect(), found.pause.and_then(|pause| pause.as_millis().try_into().ok()));
-    plan.live = Some(LivePlan { gateways: found.gateways, clients, bypassing: found.bypassing, pause_ms });
+    plan.live = Some(LivePlan {
+        gateways: found.gateways,
+        clients,
+        bypassing: found.bypassing,
+        pause_ms,
+        waves: found.waves.waves.into_iter().map(Wave::new).collect(),
+        observed_ms: found.waves.observed_ms,
+    });
     // A job that uses the times of its events writes old timestamps in a healthy transaction.
     plan.positions
         .hanging

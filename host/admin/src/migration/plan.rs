@@ -14,6 +14,7 @@ use super::host::{HostPlan, PlannedHost};
 use super::leftovers::LeftBehind;
 use super::positions::PositionReader;
 use super::roles::AsFound;
+use super::waves::Wave;
 use crate::offsets::Ends;
 
 /// The steps of topics that no mirror copies.
@@ -109,6 +110,10 @@ pub struct LivePlan {
     pub bypassing: Vec<String>,
     /// The predicted pause of writes, unless the clients cannot move.
     pub pause_ms: Option<u64>,
+    /// The applications, with readers before their writers.
+    pub waves: Vec<Wave>,
+    /// The time for which the gateways have watched them, up to a week.
+    pub observed_ms: u64,
 }
 
 /// A client of a gateway.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use verbatim_admin::migration::{ChangeKind, LeftBehind, LivePlan, Plan, Report, Step};
+use verbatim_admin::migration::{ChangeKind, LeftBehind, LivePlan, Plan, Report, Step, Wave};
 use verbatim_protocol::names::first_of;
 
 use super::super::output::{Output, table};
@@ -73,6 +73,11 @@ fn clients(live: &LivePlan) -> Vec<String> {
         lines.extend(rows_of(["CLIENT ID", "USER", "HOST"], rows.collect(), usize::MAX));
     }
     lines.extend(list("Without a gateway", &live.bypassing));
+    let observed = time(Duration::from_millis(live.observed_ms));
+    lines.extend(list(
+        &format!("Applications, readers first, as seen in the last {observed}; the cut-over moves all waves at once"),
+        &Vec::from_iter((1..).zip(&live.waves).flat_map(|(number, one)| wave(number, one))),
+    ));
     if let Some(pause) = live.pause_ms.map(Duration::from_millis) {
         lines.extend([
             String::new(),
@@ -80,6 +85,16 @@ fn clients(live: &LivePlan) -> Vec<String> {
         ]);
     }
     lines
+}
+
+fn wave(number: usize, Wave { applications, topics, groups, ties, .. }: &Wave) -> Vec<String> {
+    let mut line =
+        format!("wave {number}: {}", first_of(applications.iter().map(|one| &one.name), applications.len()));
+    for (label, names) in [("topics", topics), ("groups", groups)] {
+        line.extend((!names.is_empty()).then(|| format!("; {label}: {}", first_of(names, names.len()))));
+    }
+    let shown = ties.iter().take(ROWS_MAX).cloned().chain(omitted(ties.len().saturating_sub(ROWS_MAX)));
+    [line].into_iter().chain(shown.map(|tie| format!("tie in wave {number}: {tie}"))).collect()
 }
 
 fn facts(plan: &Plan) -> Vec<String> {

@@ -48,6 +48,7 @@ pub(super) struct Forwarder<'a> {
     unanswered: Unanswered,
     session: Session<'a>,
     listing: Option<Listing<'a>>,
+    application: Arc<str>,
     gaps: Gaps,
     fetching: Option<Box<Fetching<'a>>>,
 }
@@ -75,6 +76,7 @@ impl<'a> Forwarder<'a> {
             unanswered,
             session,
             listing: None,
+            application: Arc::default(),
             gaps: Gaps::default(),
             fetching: None,
         }
@@ -201,7 +203,7 @@ impl<'a> Forwarder<'a> {
         if offers::IMMOVABLE_HEARTBEATS.contains(key) {
             let broker = self.session.at_home(&pass.era).await.map_err(upstream)?;
             let response = broker.ask(frame.bytes.clone(), Duration::ZERO).await.map_err(upstream)?;
-            offers::note_immovable(&pass.era, &frame.bytes, &response);
+            offers::note_immovable(&pass.era, &self.application, &frame.bytes, &response);
             return self.respond(whole(response)).await;
         }
         let sent = forwarded(&frame, Arc::clone(&pass.era), Some(pass));
@@ -222,6 +224,7 @@ impl<'a> Forwarder<'a> {
             client_id: client_id(frame).chars().take(CLIENT_ID_CHARS_MAX).collect(),
             host: self.requests.host().to_string(),
         };
+        self.application = self.shared.active().site.application_of(&client);
         self.listing = Some(self.shared.clients.add(client, &self.session.client));
     }
 
@@ -245,7 +248,16 @@ impl<'a> Forwarder<'a> {
             return self.pass_on_translated(frame, fetch, pass).await;
         }
         let (client, pool) = (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
-        let mut exchange = Exchange { shared, era: &pass.era, key, version, shapes, client, pool };
+        let mut exchange = Exchange {
+            shared,
+            era: &pass.era,
+            application: &self.application,
+            key,
+            version,
+            shapes,
+            client,
+            pool,
+        };
         let exchanged = async {
             match &resuming {
                 None => exchange.with_transaction(request).await,
@@ -297,6 +309,7 @@ impl<'a> Forwarder<'a> {
         // The parts are for the connections that it has now.
         let pool = self.session.upstream.as_mut().ok_or_else(|| Closed::because("it has no broker"))?;
         sent.brokers = parts.iter().map(|(node, _)| *node).collect();
+        sent.application = Arc::clone(&self.application);
         sent.is_rerouted = sent.brokers != [pool.home.id];
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(parts.iter().map(|(_, frame)| frame.remaining()).sum());
@@ -348,6 +361,7 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         sequences: Default::default(),
         enlarged: Default::default(),
         era,
+        application: Arc::default(),
         pass,
         unanswered: None,
         producer: None,

@@ -19,6 +19,7 @@ use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::shape::{Limits, addresses};
 use verbatim_protocol::{ApiKey, RequestBody, Response, messages, response};
+use verbatim_switch::Operation;
 
 use super::hidden;
 use crate::produce::Turns;
@@ -28,7 +29,7 @@ use crate::translation::pieces::FetchPieces;
 use crate::translation::uses::{self, FetchSession};
 use crate::upstream::expected::{Expected, Forwarded};
 use crate::upstream::{NO_LEASE, framed};
-use crate::{ends, parts};
+use crate::{ends, parts, withheld};
 
 /// The most that a connection holds of a response to Fetch, or of another one that it need not change.
 const PIECE_BYTES: usize = 256 << 10;
@@ -172,7 +173,10 @@ impl<'a> Responder<'a> {
         // The broker has chosen the records before it sends the length, so a later switch does not concern them.
         let is_in_time = !self.is_late(request)?;
         let is_large_fetch = key == Some(ApiKey::Fetch) && length > PIECE_BYTES && request.brokers.len() == 1;
+        let changing =
+            key.filter(|key| withheld::CHANGING.contains(key) && self.shared.translates(&request.era));
         if shape.is_none()
+            && changing.is_none()
             && (translated.is_none() || is_large_fetch && is_in_time)
             && !request.is_judged()
             && request.withheld.is_none()
@@ -184,6 +188,9 @@ impl<'a> Responder<'a> {
         }
         let (mut frame, _reserved) = self.joined(request, length).await?;
         let is_late = self.is_late(request)?;
+        for topic in changing.map(|key| uses::changed(key, request.version, &frame)).unwrap_or_default() {
+            request.era.usage.note_access(&request.application, Operation::Write, &topic);
+        }
         if let Some(shape) = shape {
             let replaced = addresses::replace((shape, request.version), frame, |id, host, port| {
                 (brokers.host_of(id), brokers.advertise(role, id, host, port))
@@ -215,8 +222,10 @@ impl<'a> Responder<'a> {
             ends::note(&request.era.ends, request.key, response, &request.written);
         }
         match ApiKey::from_number(request.key) {
-            Some(ApiKey::Produce) => uses::note_write(&request.era, response, request.producer),
-            Some(ApiKey::Fetch) => self.fetched.note(&request.era, response),
+            Some(ApiKey::Produce) => {
+                uses::note_write(&request.era, &request.application, response, request.producer)
+            }
+            Some(ApiKey::Fetch) => self.fetched.note(&request.era, &request.application, response),
             _ => {}
         }
         if request.is_rerouted {

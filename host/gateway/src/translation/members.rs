@@ -8,7 +8,7 @@ use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Instruction, Member, Membership, MovedGroup, REJOINED_WITHIN, Resource, Settled};
 
-use super::{ERROR, Exchange, errors, rebalance_ms, replace_errors};
+use super::{ERROR, Exchange, errors, rebalance_ms, replace_errors, uses};
 
 const MEMBER: &str = "member_id";
 const GENERATION: [&str; 3] = ["generation_id", "generation_id_or_member_epoch", "member_epoch"];
@@ -205,7 +205,7 @@ impl Exchange<'_, '_> {
             (Some(ApiKey::OffsetCommit), _) | (_, TXN_OFFSET_COMMIT) => {}
             _ => return,
         }
-        usage.note(Resource::Group, request.text("group_id"));
+        uses::note_group(self.era, self.application, request.text("group_id"));
     }
 }
 

@@ -6,7 +6,9 @@ use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids};
+use verbatim_switch::{
+    Era, Identity, Operation, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids,
+};
 
 use super::{ERROR, Exchange, errors, replace_errors};
 use crate::produce::retries::LOOK_MAX;
@@ -65,6 +67,7 @@ impl Exchange<'_, '_> {
         }
         if errors(&response).any(|code| code == 0) {
             era.usage.note(Resource::TransactionalId, &name);
+            era.usage.note_access(self.application, Operation::Transaction, &name);
         }
         Ok(response)
     }

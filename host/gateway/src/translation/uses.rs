@@ -1,13 +1,21 @@
-//! Notes the topics that clients write to or read, so that no migration leaves one out.
+//! Notes what applications write, change or read, so that a migration leaves nothing out and knows their order.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
+use verbatim_protocol::messages::{
+    AlterConfigsRequest, CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest,
+};
+use verbatim_protocol::shape::Limits;
 use verbatim_protocol::shape::fields::Fields;
-use verbatim_switch::{Era, Resource};
+use verbatim_protocol::{ApiKey, response};
+use verbatim_switch::{Era, Operation, Resource};
 
 use super::ERROR;
+use crate::withheld::TOPIC;
 
 /// The interval at which all topics of a session are noted.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -21,9 +29,12 @@ pub(crate) struct FetchSession {
 }
 
 impl FetchSession {
-    pub(crate) fn note(&mut self, era: &Era, response: &Fields) {
+    pub(crate) fn note(&mut self, era: &Era, application: &str, response: &Fields) {
         let id = response.number("session_id").unwrap_or(0);
-        self.update(id, accepted(response), Instant::now(), |topic| era.usage.note(Resource::Topic, topic));
+        self.update(id, accepted(response), Instant::now(), |topic| {
+            era.usage.note(Resource::Topic, topic);
+            era.usage.note_access(application, Operation::Read, topic);
+        });
     }
 
     fn update<'a>(
@@ -47,10 +58,54 @@ impl FetchSession {
     }
 }
 
-pub(crate) fn note_write(era: &Era, response: &Fields, mut producer: Option<i64>) {
+pub(crate) fn note_write(era: &Era, application: &str, response: &Fields, mut producer: Option<i64>) {
     for topic in accepted(response) {
         era.usage.note(Resource::Topic, topic);
+        era.usage.note_access(application, Operation::Write, topic);
         producer.take().inspect(|id| era.usage.note(Resource::Producer, &id.to_string()));
+    }
+}
+
+pub(crate) fn note_group(era: &Era, application: &str, group: &str) {
+    era.usage.note(Resource::Group, group);
+    era.usage.note_access(application, Operation::Group, group);
+}
+
+/// Returns the existing topics that a broker has changed, by its response to another request than Produce.
+pub(crate) fn changed(key: ApiKey, version: i16, frame: &Bytes) -> Vec<String> {
+    macro_rules! names {
+        ($request:ident, $results:ident, |$one:ident| $is_changed:expr, $name:expr) => {{
+            let response =
+                response::decode::<$request>(version, frame.clone(), Limits::RESPONSE).unwrap_or_default();
+            response.$results.into_iter().filter(|$one| $is_changed).map(|$one| $name.to_string()).collect()
+        }};
+    }
+    match key {
+        ApiKey::DeleteTopics => {
+            names!(DeleteTopicsRequest, responses, |one| one.error_code == 0, one.name.unwrap_or_default())
+        }
+        ApiKey::DeleteRecords => names!(
+            DeleteRecordsRequest,
+            topics,
+            |one| one.partitions.iter().any(|part| part.error_code == 0),
+            one.name
+        ),
+        ApiKey::CreatePartitions => {
+            names!(CreatePartitionsRequest, results, |one| one.error_code == 0, one.name)
+        }
+        ApiKey::AlterConfigs => names!(
+            AlterConfigsRequest,
+            responses,
+            |one| (one.resource_type, one.error_code) == (TOPIC, 0),
+            one.resource_name
+        ),
+        ApiKey::IncrementalAlterConfigs => names!(
+            IncrementalAlterConfigsRequest,
+            responses,
+            |one| (one.resource_type, one.error_code) == (TOPIC, 0),
+            one.resource_name
+        ),
+        _ => Vec::new(),
     }
 }
 

@@ -51,6 +51,7 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) sequences: Sequences,
     pub(crate) enlarged: Enlarged,
     pub(crate) era: Arc<Era>,
+    pub(crate) application: Arc<str>,
     pub(crate) pass: Option<Pass>,
     pub(crate) unanswered: Option<Unanswered>,
     /// The id of an idempotent producer, as the client knows it.

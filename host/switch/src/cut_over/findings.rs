@@ -13,6 +13,7 @@ use crate::producer_ids::{ERA_MAX, at_client, is_carried};
 use crate::report::{Client, LEVEL, Report};
 use crate::route::{Route, Stage};
 use crate::survey::{FoundGroup, Survey, Transaction};
+use crate::waves::Waves;
 
 /// The age from which on the plan mentions an open transaction. It is only a hint, because it compares two clocks.
 const LONG_MS: u64 = 5_000;
@@ -33,9 +34,10 @@ pub struct Findings {
     pub notes: Vec<String>,
     /// The predicted pause of writes.
     pub pause: Option<Duration>,
+    pub waves: Waves,
     /// The first offsets of the open transactions that the cut-over does not wait for by itself.
     pub foreign_transactions: BTreeSet<(Partition, i64)>,
-    shortest_session: Option<Duration>,
+    pub(super) shortest_session: Option<Duration>,
 }
 
 /// Judges a migration of which an earlier run has moved the topics or the clients.
