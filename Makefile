@@ -15,7 +15,7 @@ UNOPTIMIZED_TESTS = RUSTC_WRAPPER="$${RUSTC_WRAPPER:-$(CURDIR)/tests/tools/unopt
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 
 # These suites switch gateways within the default hold. They run after the others, and only two tests at a time.
-SWITCHING = live:: gateway_differential:: gateway_state::
+SWITCHING = live:: gateway_differential:: gateway_state:: waves::
 RUN_TESTS = $(CARGO) test $(QUICK) --no-fail-fast
 
 # The tests in the folders `tests` of guest/, host/compression, host/engine and host/log. They depend on few crates, so that

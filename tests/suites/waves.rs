@@ -1,12 +1,13 @@
-//! The plan and the status page order the applications that have used a gateway.
+//! The plan and the status page order the applications that have used a gateway. They then move beside a running mirror.
 
 use crate::gateway::wire::{Wire, codes, encoded, name, produce};
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use std::fs::File;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_protocol::messages::{CreatePartitionsRequest, RequestHeader};
 use verbatim_protocol::protocol::Request;
@@ -16,7 +17,7 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::Plain;
 use verbatim_tests::run::{self, Killed};
 use verbatim_tests::tools::{self, Tool};
-use verbatim_tests::{BesideLog as _, bench, programs, wait_for};
+use verbatim_tests::{BesideLog as _, announce, bench, programs, wait_for};
 
 const TOPICS: [&str; 7] = ["words", "counts", "audit", "asked", "answered", "unused", "flooded"];
 const STRANGE: &str = "<b>\u{1b}[2J";
@@ -37,6 +38,8 @@ fn readers_come_before_their_writers() -> anyhow::Result<()> {
         // Nothing may depend on the memory of a gateway.
         .and_then(|()| site.gateway.stop().and_then(|()| site.gateway.start_again()))
         .and_then(|()| the_plan_has_the_order(&site))
+        .and_then(|()| the_page_has_the_order(&site.gateway))
+        .and_then(|()| a_running_mirror_makes_way(&mut site, &kcat))
         .and_then(|()| the_page_has_the_order(&site.gateway))
         .and_then(|()| client_ids_cannot_fill_the_topic(&site.gateway));
     checked.beside("the gateway", || site.gateway.log())
@@ -136,6 +139,31 @@ fn the_page_has_the_order(gateway: &Gateway) -> anyhow::Result<()> {
         let has_all = TIES.iter().chain(&["<b>"]).all(|text| seen.text.contains(text));
         ensure!(has_all && seen.errors.is_empty() && seen.content_width <= width, "{seen:?}");
     }
+    Ok(())
+}
+
+fn a_running_mirror_makes_way(site: &mut Plain, kcat: &Tool) -> anyhow::Result<()> {
+    let ([source, target], log) =
+        (site.clusters.each_ref().map(|cluster| cluster.bootstrap()), NamedTempFile::new()?);
+    let line =
+        format!("mirror --direct --source {source} --target {target} --topics words,counts --groups .*");
+    let mut command = Command::new(programs::verbatim()?);
+    command.args(line.split(' ')).stdout(log.reopen()?).stderr(File::options().append(true).open(&log)?);
+    let (_mirror, copies) = (Killed(command.spawn()?), bench::client(&site.clusters[1])?);
+    let end = || anyhow::Ok(copies.latest(("words", 0))?.0);
+    wait_for("copy", PATIENCE, || Ok(end().ok().filter(|end| *end == 1)))?;
+    let ended = site.switch()?;
+    announce(&format!(
+        "waves: the switch beside a mirror has taken {} ms",
+        ended.last("migration")?["pause_ms"]
+    ));
+    let said = std::fs::read_to_string(&log)?;
+    ensure!(said.contains("another mirror copies"), said);
+    kcat.succeed_with(
+        &["-b", &site.gateway.bootstrap(), "-X", "client.id=shop", "-P", "-t", "words"],
+        b"later\n",
+    )?;
+    ensure!(end()? == 2);
     Ok(())
 }
 

@@ -42,11 +42,12 @@ mod coordinator;
 mod ledger;
 mod member;
 mod payload;
+mod retained;
 mod session;
 mod shared;
 
 #[doc(hidden)]
-pub use census::wanted_topics;
+pub use {census::wanted_topics, retained::Retained};
 #[cfg(test)]
 #[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 mod tests;
@@ -124,6 +125,14 @@ impl Membership {
         Self { shared, _leaves_on_drop: Arc::new(leaving.clone().drop_guard()), leaving, left }
     }
 
+    /// Lets this member get the partitions that it wants before all ordinary members. Call it before the first wish.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_precedence(self, has_precedence: bool) -> Self {
+        self.shared.update(|state| state.ledger.has_precedence = has_precedence);
+        self
+    }
+
     /// Asks the group for a partition. A partition that this member still owns is available at once. Several interests in
     /// one partition share its ownership.
     pub fn want(&self, partition: Partition) -> Interest {
@@ -134,8 +143,10 @@ impl Membership {
     /// Ends all leases for good, waits up to two seconds until they are dropped, and leaves the group, so that other
     /// members take over at once.
     pub async fn leave(&self) {
-        self.leaving.cancel();
-        self.left.cancelled().await;
+        if !self.shared.is_retained.load(Ordering::SeqCst) {
+            self.leaving.cancel();
+            self.left.cancelled().await;
+        }
     }
 }
 

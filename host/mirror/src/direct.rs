@@ -74,6 +74,9 @@ pub struct DirectConfig {
     /// True to skip the records that Kafka Streams has processed and deleted from its repartition topics.
     #[doc(hidden)]
     pub skips_purged: bool,
+    /// True to take the partitions over from other mirrors, whose progress this one would learn only after seconds.
+    #[doc(hidden)]
+    pub has_precedence: bool,
     admission: Option<Shared<Arc<dyn Admission>>>,
     mandate: Option<Shared<Mandate>>,
 }
@@ -87,6 +90,7 @@ impl Default for DirectConfig {
             probes: true,
             replaced: BTreeSet::new(),
             skips_purged: false,
+            has_precedence: false,
             admission: None,
             mandate: None,
         }

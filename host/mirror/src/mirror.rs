@@ -81,6 +81,8 @@ use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use verbatim_client::cluster::Partition;
+use verbatim_client::membership::Retained;
 
 pub use config::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig, TargetConfigError};
 pub use error::MirrorError;
@@ -156,6 +158,12 @@ impl Mirror {
     #[doc(hidden)]
     pub fn inspector(&self) -> Inspector {
         Inspector(Arc::clone(&self.context))
+    }
+
+    /// Keeps these partitions of direct copies from other mirrors, also after this one has stopped. Returns `None` unless it owns all.
+    #[doc(hidden)]
+    pub fn retain(&self, copies: impl IntoIterator<Item = Partition>) -> Option<Retained> {
+        self.context.admin.direct()?.membership.retain(copies)
     }
 
     /// Returns the current state of all topics and partitions.

@@ -143,6 +143,20 @@ impl Strike {
         }
     }
 
+    pub(crate) fn of_mirror(random: &mut Random) -> Self {
+        use Signal::{CutOff, Kill, Pause, Stop, Suspend};
+        let strike =
+            Self::in_switch(random, &[Kill, Stop, Pause, Suspend, CutOff(Side::Old), CutOff(Side::New)]);
+        let late = Self {
+            stage: Some(pick(random, &[Stage::Preparing, Stage::Holding])),
+            aim: Some(pick(random, &["Produce", "WriteTxnMarkers", "OffsetCommit", "State"])),
+            rarity: 1,
+            fault: Fault::Before(Suspend),
+            ..strike
+        };
+        pick(random, &[strike, late])
+    }
+
     pub(crate) const fn stranding() -> Self {
         Self {
             from: Phase::Checking,
@@ -250,6 +264,7 @@ impl World {
         self.journal.count(format!("faults at: {}", if call.is_change() { call.kind() } else { "a read" }));
         self.journal.count(match process.command.action {
             Action::Gateway(_) => format!("faults of gateways in: {stage:?}"),
+            Action::Mirror => format!("faults of mirrors in: {stage:?}"),
             _ if self.scenario.is_live => format!("faults of commands in: {stage:?}"),
             _ => format!("faults in: {:?}", process.phase),
         });

@@ -3,6 +3,7 @@
 mod board;
 pub(crate) mod clients;
 pub(crate) mod gateways;
+pub(crate) mod mirror;
 mod oracle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ const SERVED_WITHIN: Ms = 120_000;
 pub(crate) struct Live {
     /// The last process of each gateway.
     gateways: [usize; 2],
+    mirror: Option<usize>,
     /// The number of writes that the source may still delay around a switch.
     pub(crate) lags: u64,
     /// True if the target is to refuse the first write of the idempotent producer, which the next one could overtake.
@@ -46,8 +48,9 @@ pub(crate) struct Live {
     /// True if a request has changed a source after its promotion.
     has_stranded: bool,
     routes: Both<Route>,
-    /// The beginning of the last hold.
+    /// The beginning of the last hold, and of its last stage `holding`.
     held: Ms,
+    holding: Ms,
     /// From `promoting` on: the steps of the sealed copies, and the members that have no stand-ins yet.
     seals: BTreeMap<String, u64>,
     moving: Option<Vec<Share>>,
@@ -81,6 +84,7 @@ impl World {
         }
         (0..2).for_each(|number| self.start_gateway(number));
         self.start(Command { action: Action::Clients, source: Side::Old, timeout: None });
+        self.start_mirror();
         self.pass(3_000);
     }
 
@@ -120,6 +124,7 @@ impl World {
                 ![Weather::Fair, Weather::Lagging].contains(&self.scenario.weather) && self.random.one_in(3);
             self.processes[id].strike = is_struck.then(|| Strike::of_gateway(&mut self.random, number == 0));
         }
+        self.disturb_mirror();
         if self.scenario.weather == Weather::Stranding {
             self.processes[self.live.gateways[0]].strike = Some(Strike::stranding());
         }
@@ -128,7 +133,11 @@ impl World {
     pub(crate) fn calm_gateways(&mut self) {
         self.live.lags = 0;
         board(|board| (board.will_hang, board.visits) = (false, 0));
-        self.live.gateways.into_iter().for_each(|id| self.processes[id].strike = None);
+        self.live
+            .gateways
+            .into_iter()
+            .chain(self.live.mirror)
+            .for_each(|id| self.processes[id].strike = None);
 
         if self.random.one_in(2) {
             self.wake(self.live.gateways[0]);

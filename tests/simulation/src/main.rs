@@ -23,10 +23,11 @@ mod upgrade;
 mod world;
 
 use mutants::Mutant;
-use scenario::{LIVE_FROM, RESTRICTED_FROM};
+use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM};
 
 const SEEDS: u64 = 300;
 const LIVE_SEEDS: u64 = 40;
+const MIRRORED_SEEDS: u64 = 13;
 const RESTRICTED_SEEDS: u64 = 100;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
@@ -45,6 +46,11 @@ fn a_passed_check_is_followed_by_a_completed_migration() {
 #[test]
 fn running_clients_move_without_a_loss() {
     check_seeds(LIVE_FROM, LIVE_SEEDS, LIVE_SOAK_SEEDS);
+}
+
+#[test]
+fn running_clients_move_beside_a_mirror() {
+    check_seeds(MIRRORED_FROM, MIRRORED_SEEDS, LIVE_SOAK_SEEDS);
 }
 
 fn check_seeds(first: u64, count: u64, in_soak: u64) {

@@ -190,6 +190,9 @@ impl World {
         if self.random.one_in(3) {
             self.store_in_format_1();
         }
+        if action == Action::Abort {
+            self.dismiss_mirror();
+        }
         let id = self.launch(action, None);
         self.await_all();
         match &self.processes[id].exit {

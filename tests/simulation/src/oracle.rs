@@ -70,7 +70,7 @@ pub(crate) enum Violation {
     /// A member has got the assignment of another one.
     WrongHandover,
     ClientError,
-    /// An undisturbed gateway has held its clients beyond the limit.
+    /// An undisturbed gateway has held its clients beyond the limit, or an undisturbed command for seconds.
     LongHold,
     /// The run has panicked, or its time has stood still.
     Crash,

@@ -1,4 +1,4 @@
-//! A command, a gateway or all clients, with a runtime and a clock of its own.
+//! A command, a gateway, a mirror or all clients, with a runtime and a clock of its own.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -19,8 +19,8 @@ use verbatim_sim::Random;
 use crate::applications::{GROUP, TOPICS};
 use crate::faults::Strike;
 use crate::kafka::{FIRST_PORT, Side};
-use crate::live::clients;
 use crate::live::gateways::{self, Handle};
+use crate::live::{clients, mirror};
 use crate::scenario::{Scenario, Weather};
 use crate::sockets::{self, Packet};
 use crate::system::{Ms, duration, now, set_now};
@@ -37,6 +37,7 @@ pub(crate) enum Action {
     /// Runs the gateway with this number.
     Gateway(usize),
     Clients,
+    Mirror,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -102,6 +103,10 @@ impl Process {
             match command.action {
                 Action::Gateway(number) => {
                     let running = gateways::run(number, Arc::clone(&gateway));
+                    tokio::spawn(async move { sender.send(running.await) });
+                }
+                Action::Mirror => {
+                    let running = mirror::run(config(scenario, command).mirror, Arc::clone(&gateway));
                     tokio::spawn(async move { sender.send(running.await) });
                 }
                 Action::Clients => clients::start(scenario, random),

@@ -9,11 +9,14 @@ use crate::system::Ms;
 pub(crate) const RESTRICTED_FROM: u64 = 1_000_000;
 /// The first seed with gateways.
 pub(crate) const LIVE_FROM: u64 = 2_000_000;
+/// The first seed with gateways and a mirror of its own.
+pub(crate) const MIRRORED_FROM: u64 = 3_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
     pub(crate) weather: Weather,
     pub(crate) is_live: bool,
+    pub(crate) has_mirror: bool,
     pub(crate) setups: Both<Setup>,
     pub(crate) fences: bool,
     pub(crate) copies_acls: bool,
@@ -90,6 +93,7 @@ impl Scenario {
         Self {
             weather,
             is_live,
+            has_mirror: seed >= MIRRORED_FROM,
             setups: Both(setups),
             fences: has_authorizer && !random.one_in(3),
             copies_acls: has_authorizer && random.one_in(2),

@@ -50,6 +50,7 @@ pub(crate) enum Event {
     Wake { process: usize },
     Recovery(Side),
     Restart { gateway: usize },
+    MirrorRestart,
     Reconnection { process: usize },
 }
 
@@ -107,6 +108,7 @@ impl World {
         self.processes[id].end(exit);
         match action {
             Action::Gateway(number) => self.restart_gateway(number),
+            Action::Mirror => self.restart_mirror(),
             _ => self.judge_exit(id),
         }
     }
@@ -177,6 +179,7 @@ impl World {
             Event::Response { connection, frame } => connection.deliver(&frame),
             Event::Wake { process } => self.wake(process),
             Event::Restart { gateway } => self.start_gateway(gateway),
+            Event::MirrorRestart => self.start_mirror(),
             Event::Reconnection { process } => self.processes[process].cut_off = None,
             Event::Recovery(side) => {
                 self.journal.note(format_args!("{} is back", side.host()));

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tokio::time::timeout;
 use verbatim_client::cluster::{Acl, Permit as _};
+use verbatim_client::membership::Retained;
 use verbatim_mirror::direct::{Choices, Overtaken, Sealed};
 use verbatim_mirror::fence;
 use verbatim_mirror::mirror::Mirror;
@@ -130,6 +131,7 @@ impl Actions<'_> {
         self,
         source: Arc<LastLook>,
         have_passed: bool,
+        retained: Option<Retained>,
     ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
         let target = &self.target.client;
         if !self.plan.is_direct {
@@ -138,7 +140,7 @@ impl Actions<'_> {
         let (promoter, topics) = (target.copies.promoter(), source.topics());
         let (sealed, recorded) = tokio::join!(
             biased;
-            promoter.seal_copies(&topics, &self.plan.mandate, have_passed),
+            promoter.seal_copies(&topics, &self.plan.mandate, have_passed, retained.as_ref()),
             self.record_source(&source)
         );
         let sealed = match target.with_address(sealed)? {

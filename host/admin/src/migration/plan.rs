@@ -225,6 +225,7 @@ impl Plan {
             let mut direct = config.direct().cloned().unwrap_or_default();
             direct.continues_existing |= !self.with(&[Step::Continue]).is_empty();
             direct.skips_purged |= config.live.is_some();
+            direct.has_precedence = config.live.is_some();
             direct.set_mandate(self.mandate.clone());
             mirror.target_config.set_direct(direct);
         }

@@ -10,6 +10,7 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Acl;
+use verbatim_client::membership::Retained;
 use verbatim_mirror::direct::{Overtaken, Sealed};
 use verbatim_mirror::mirror::{Inspector, Mirror, MirrorConfig};
 use verbatim_switch::Scope;
@@ -30,6 +31,7 @@ use super::report::{Report, Stopped};
 use super::source::Source;
 use super::status::Phase;
 use super::target::Target;
+use super::verification::place;
 
 /// The intervals between two decisions, before the cut-over and during it.
 const TICKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(20)];
@@ -64,6 +66,8 @@ struct Run<'a> {
     permissions: Arc<BTreeSet<Acl>>,
     /// The topics that this run has tried to fence.
     fenced: BTreeSet<String>,
+    /// Spares the clients of gateways the wait for other mirrors, between the end of this one and the seal.
+    retained: Option<Retained>,
     sealed: Option<Sealed>,
     promoted: Option<Promoted>,
     hold_steps: HoldSteps,
@@ -132,6 +136,7 @@ impl<'a> Run<'a> {
             inspector,
             permissions,
             fenced,
+            retained: None,
             sealed,
             promoted,
             hold_steps: HoldSteps::default(),
@@ -219,7 +224,7 @@ impl<'a> Run<'a> {
             // The clients would wait for their requests, and the last records are compared after the switch.
             Action::Hold(_) => self.observing = None,
             Action::Switch | Action::Complete | Action::Undo { .. } => {
-                (self.observing, self.inspector) = (None, None)
+                (self.observing, self.inspector, self.retained) = (None, None, None)
             }
             _ => {}
         }
@@ -255,7 +260,7 @@ impl<'a> Run<'a> {
             Action::Look => {
                 attempt(self.look().map_ok(|look| ActionResult::Outcome(Outcome::Looked(Arc::new(look)))))
             }
-            Action::Stop => actions.stop(self.mirror.take().and_then(Arc::into_inner)).map_ok(done).boxed(),
+            Action::Stop => actions.stop(self.retire_mirror()).map_ok(done).boxed(),
             Action::Seal(look) => self.seal(actions, look),
             Action::Promote(look) => {
                 self.promoted = Some(self.promoted(&look));
@@ -291,12 +296,20 @@ impl<'a> Run<'a> {
         })
     }
 
-    fn seal(&self, actions: Actions<'a>, look: Arc<LastLook>) -> Work<'a> {
+    fn retire_mirror(&mut self) -> Option<Mirror> {
+        let mirror = self.mirror.take().and_then(Arc::into_inner)?;
+        if self.plan.cut_over.is_some() {
+            self.retained = mirror.retain(self.observers.snapshot.partitions.iter().map(place));
+        }
+        Some(mirror)
+    }
+
+    fn seal(&mut self, actions: Actions<'a>, look: Arc<LastLook>) -> Work<'a> {
         let sealed = if self.plan.cut_over.is_some() {
             let have_passed = self.observers.have_passed(&look.topics());
-            actions.seal_in_hold(self.source(), look, have_passed).boxed()
+            actions.seal_in_hold(self.source(), look, have_passed, self.retained.take()).boxed()
         } else {
-            actions.seal(look, false).boxed()
+            actions.seal(look, false, None).boxed()
         };
         attempt(sealed.map_ok(|sealed| sealed.map_or_else(blocked, ActionResult::Sealed)))
     }

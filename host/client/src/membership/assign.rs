@@ -24,7 +24,9 @@ pub(super) fn assign(members: &[Subscription]) -> Vec<Assignment> {
     let mut assignments = vec![Assignment::default(); members.len()];
     let mut loads = vec![0_usize; members.len()];
     for (candidates, partitions) in by_candidates(members) {
-        let owners = divide(&candidates, &partitions, &loads);
+        let has_precedence = |member: &usize| members.get(*member).is_some_and(|one| one.has_precedence);
+        let first = Vec::from_iter(candidates.iter().copied().filter(has_precedence));
+        let owners = divide(if first.is_empty() { &candidates } else { &first }, &partitions, &loads);
         for (((topic, index), claim), owner) in partitions.into_iter().zip(owners) {
             let (Some(assignment), Some(load)) = (assignments.get_mut(owner), loads.get_mut(owner)) else {
                 continue;

@@ -64,6 +64,7 @@ struct Entry {
 pub(super) struct Ledger {
     entries: HashMap<Partition, Entry>,
     outlook: Outlook,
+    pub(super) has_precedence: bool,
 }
 
 impl Ledger {
@@ -125,7 +126,9 @@ impl Ledger {
 
     /// Returns the message for a rebalance. From now on, partitions that it does not claim get no lease.
     pub(super) fn subscribe(&mut self, now: Instant) -> Subscription {
-        let (mut subscription, outlook) = (Subscription::default(), self.outlook);
+        let mut subscription =
+            Subscription { has_precedence: self.has_precedence, ..Subscription::default() };
+        let outlook = self.outlook;
         self.entries.retain(|Partition { topic, index }, entry| {
             let is_wanted = entry.interests > 0 || entry.lingers.is_some_and(|until| now < until);
             let stage = match entry.stage {

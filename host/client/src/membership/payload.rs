@@ -29,6 +29,9 @@ pub(super) struct Subscription {
     pub(super) owned: Partitions,
     /// The partitions whose leases have ended, but are still in use.
     pub(super) releasing: Partitions,
+    /// A leader of an earlier release ignores this, and divides the partitions evenly.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_precedence: bool,
 }
 
 /// The leader's message to a member. Its other wanted partitions belong to other members.

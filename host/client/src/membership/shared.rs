@@ -1,5 +1,6 @@
 //! The state that a member's task shares with its interests and leases.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::{Notify, watch};
@@ -15,6 +16,7 @@ pub(super) struct Shared {
     state: Mutex<State>,
     /// Signals that a rebalance may be due, or that a lease was dropped.
     pub(super) wake: Notify,
+    pub(super) is_retained: AtomicBool,
 }
 
 #[derive(Debug, Default)]

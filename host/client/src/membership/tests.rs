@@ -29,6 +29,7 @@ fn after(members: &[Subscription], assignments: Vec<Assignment>) -> Vec<Subscrip
         wanted: member.wanted.clone(),
         owned: assignment.owned,
         releasing: Partitions::default(),
+        has_precedence: member.has_precedence,
     };
     members.iter().zip(assignments).map(next).collect()
 }
@@ -37,7 +38,12 @@ fn members() -> impl Strategy<Value = Vec<Subscription>> {
     let some = |most| prop::collection::btree_set(0..30, 0..most).prop_map(set);
     let member = (some(30), some(12), some(3));
     prop::collection::vec(
-        member.prop_map(|(wanted, owned, releasing)| Subscription { wanted, owned, releasing }),
+        member.prop_map(|(wanted, owned, releasing)| Subscription {
+            wanted,
+            owned,
+            releasing,
+            has_precedence: false,
+        }),
         1..5,
     )
 }
@@ -87,6 +93,18 @@ fn a_new_member_gets_its_share_and_nothing_else_moves() {
     let settled = after(&members, assign(&after(&members, assign(&members))));
     let owned: Vec<_> = settled.iter().map(|member| Vec::from_iter(indexes(&member.owned))).collect();
     assert_eq!(owned, [vec![0, 1, 2, 3], vec![5, 6, 7], vec![4, 8, 9], Vec::from_iter(10..20)]);
+}
+
+#[test]
+fn a_member_with_precedence_gets_all_that_it_wants_once_it_is_given_up() {
+    let mirror = Subscription { wanted: set(0..10), owned: set(0..10), ..Subscription::default() };
+    let members =
+        [mirror, Subscription { wanted: set(6..10), has_precedence: true, ..Subscription::default() }];
+    let owned = |all: &[Assignment]| Vec::from_iter(all.iter().map(|one| one.owned.clone()));
+    assert_eq!(owned(&assign(&members)), [set(0..6), set(0..0)]);
+    let settled = assign(&after(&members, assign(&members)));
+    assert_eq!(owned(&settled), [set(0..6), set(6..10)]);
+    assert_eq!(settled[1].contested, set(6..10));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, ClusterError, Permit as _, Topics};
-use verbatim_client::membership::wanted_topics;
+use verbatim_client::membership::{Retained, wanted_topics};
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
@@ -151,7 +151,7 @@ impl Promoter {
                 run.finish(&Promoted::Possible);
                 return Ok(run.results);
             }
-            run.seal().await;
+            run.seal(None).await;
             run.find_ends().await;
             run.commit().await;
             run.complete().await;
@@ -178,10 +178,11 @@ impl Promoter {
         topics: &[&str],
         mandate: &Mandate,
     ) -> Result<Result<Sealed, NotPromoted>, ClusterError> {
-        self.seal_copies(topics, mandate, false).await
+        self.seal_copies(topics, mandate, false, None).await
     }
 
-    /// Does the same. Copies that have passed [`PromotionOptions::only_check`] are checked only once they are sealed.
+    /// Does the same. Copies that have passed [`PromotionOptions::only_check`] are checked only once they are sealed. `retained` has
+    /// all their partitions, from a mirror that has stopped.
     ///
     /// # Errors
     /// As [`Self::seal`].
@@ -191,6 +192,7 @@ impl Promoter {
         topics: &[&str],
         mandate: &Mandate,
         have_passed: bool,
+        retained: Option<&Retained>,
     ) -> Result<Result<Sealed, NotPromoted>, ClusterError> {
         let options = PromotionOptions { ignores_report: true, ..PromotionOptions::default() };
         let mut run = Run::new(&self.claims, &options);
@@ -201,7 +203,7 @@ impl Promoter {
             run.check_configs().await;
         }
         if run.results.is_empty() {
-            run.seal().await;
+            run.seal(retained).await;
             run.find_ends().await;
         }
         Ok(match run.results.pop_first() {
@@ -311,7 +313,7 @@ impl<'a> Run<'a> {
     }
 
     /// Seals the copies, and waits until no mirror writes.
-    async fn seal(&mut self) {
+    async fn seal(&mut self, retained: Option<&Retained>) {
         let results = self.advance(|open| (open.state.stage == Stage::Copy).then_some(Stage::Sealed)).await;
         self.require(results, |stage| *stage != Stage::Copy);
         // A mirror that opens a checkpoint later reads the seal before it writes.
@@ -321,7 +323,8 @@ impl<'a> Run<'a> {
         };
         let stopping: Vec<&Open> =
             self.open.iter().filter(|open| open.state.stage == Stage::Sealed).collect();
-        if !stopping.is_empty() && (stopping.into_iter().any(is_written) || self.claims.has_mirror().await) {
+        let has_owner = async { !retained.is_some_and(Retained::is_held) && self.claims.has_mirror().await };
+        if !stopping.is_empty() && (stopping.into_iter().any(is_written) || has_owner.await) {
             sleep(WRITE_LEASE + TRANSIT).await;
             self.wait_for_queues().await;
         }

@@ -25,7 +25,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 static MODULES: LazyLock<Arc<Modules>> = LazyLock::new(|| Arc::new(Modules::none().unwrap()));
 
-/// Lets the world look at a gateway, and shut it down.
+/// Lets the world look at a gateway, and shut it or a mirror down.
 #[derive(Default)]
 pub(crate) struct Handle {
     serving: Mutex<Option<Gateway>>,
@@ -42,6 +42,10 @@ impl Handle {
     pub(crate) fn stop(&self) {
         self.stopped.get_or_init(now);
         self.signal.notify_one();
+    }
+
+    pub(super) async fn until_stopped(&self) {
+        self.signal.notified().await;
     }
 
     pub(crate) fn stopped(&self) -> Option<Ms> {
@@ -71,7 +75,7 @@ pub(crate) async fn run(number: usize, handle: Arc<Handle>) -> Exit {
         Err(error) => return Exit::Failure(format!("{error:#}")),
     }
     board(|board| board.gateways[number] = Some(sender));
-    handle.signal.notified().await;
+    handle.until_stopped().await;
     let gateway = handle.serving.lock().unwrap().take().unwrap();
     gateway.shutdown().await;
     Exit::Success

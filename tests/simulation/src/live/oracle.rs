@@ -13,6 +13,7 @@ use crate::kafka::log::Record;
 use crate::kafka::wire::Call;
 use crate::ledger;
 use crate::oracle::Violation;
+use crate::scenario::Weather;
 use crate::system::{Ms, now};
 use crate::world::World;
 
@@ -24,6 +25,9 @@ const HURRIED: Ms = 1_500;
 const CALM: Ms = 2_800;
 /// The time in which a gateway notices a step of the route, or completes a promotion.
 const SLACK: Ms = 4_000;
+
+/// Less than the time for which a seal waits for other mirrors.
+const FAIR_HOLD: Ms = 2_000;
 
 /// The parts of a route that the oracle needs.
 #[derive(Debug, Default, Clone, Copy, Deserialize)]
@@ -51,6 +55,7 @@ impl World {
             now() + if (last.stage, next.stage) == (Stage::Serving, Stage::Preparing) { CALM } else { 0 };
         board(|board| (board.stage, board.hurried) = (next.stage, from..from + HURRIED));
         match (last.stage, next.stage) {
+            (_, Stage::Holding) => self.live.holding = now(),
             (_, Stage::Promoting) => self.announce(side),
             (Stage::Promoting, Stage::Serving) if next.era == last.era => self.judge_fall_back(side, &text),
             _ => {}
@@ -71,6 +76,11 @@ impl World {
 
     /// Notes what the promotion is about to move.
     fn announce(&mut self, source: Side) {
+        let held = now() - self.live.holding;
+        if self.scenario.weather == Weather::Fair && held > FAIR_HOLD {
+            self.journal
+                .report(Violation::LongHold, format!("the clients have waited {held} ms without a fault"));
+        }
         let states = self
             .ledgers
             .iter()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use verbatim_client::cluster::Topics;
+use verbatim_client::membership::Retained;
 use verbatim_mirror::direct::Sealed;
 use verbatim_mirror::mirror::Mirror;
 use verbatim_switch::{CutOver, Scope};
@@ -73,10 +74,11 @@ impl Actions<'_> {
         source: Source,
         look: Arc<LastLook>,
         have_passed: bool,
+        retained: Option<Retained>,
     ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
         let topics = look.topics().into_iter().map(str::to_owned).collect();
         let now = async { tokio::try_join!(source.groups(&topics), source.ends(Topics::All)) };
-        let (sealed, now) = tokio::join!(self.seal(Arc::clone(&look), have_passed), now);
+        let (sealed, now) = tokio::join!(self.seal(Arc::clone(&look), have_passed, retained), now);
         let (groups, ends) = source.client.with_address(now)?;
         let moved = groups.keys().find(|id| offsets(&groups, id) != offsets(&look.groups, id));
         let moved = moved.map(|id| format!("a consumer has committed for the group {id} without a gateway; give it a gateway's address, or stop it"));

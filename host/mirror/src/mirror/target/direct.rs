@@ -93,7 +93,8 @@ impl DirectTarget {
             batcher: Batcher::new(target.clone(), mirror.connections.max(1)),
             source_batcher: Batcher::new(source.clone(), 1),
             coordinators: Coordinators::new(target.clone()),
-            membership: Membership::new(target.config().clone(), STATE_TOPIC),
+            membership: Membership::new(target.config().clone(), STATE_TOPIC)
+                .with_precedence(config.has_precedence),
             expirations: Expirations::default(),
             filling: Mutex::default(),
             compressing: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
