@@ -4,7 +4,7 @@
 case " $* " in
 *" --test "*)
     case ${CARGO_CRATE_NAME:-} in
-    verbatim_broker | verbatim_client | verbatim_gateway | verbatim_log | verbatim_metadata | verbatim_mirror | verbatim_net | verbatim_protocol)
+    verbatim_broker | verbatim_client | verbatim_gateway | verbatim_log | verbatim_metadata | verbatim_mirror | verbatim_net | verbatim_protocol | verbatim_switch)
         exec "$@" -C opt-level=0 -C debug-assertions=off
         ;;
     esac

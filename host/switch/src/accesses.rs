@@ -1,18 +1,22 @@
 //! Remembers which application has read or written what. Each access is a [use](crate::usage) with a name of three parts.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use verbatim_protocol::clock::now_ms;
 
 use crate::report::Client;
 use crate::site::Site;
-use crate::usage::{Resource, Usage};
+use crate::usage::{Resource, Usage, Use};
 
 /// Clients choose their ids, and must not be able to fill the topic of the gateways with them.
 const APPLICATIONS_MAX: usize = 1_000;
 pub(crate) const OTHERS: &str = "(all others)";
+/// The records that are read under one lock, for which the responses to clients wait.
+const PIECE_MAX: usize = 500;
 /// No application has it in its name. The second character is the next one in the order of keys.
 const SEPARATOR: char = '\t';
 const AFTER_SEPARATOR: char = '\n';
@@ -94,12 +98,23 @@ impl Site {
 
     /// Returns the accesses that are remembered, and the time that they cover.
     pub(crate) fn observation(&self) -> Observation {
-        let all = self.used(Resource::Access);
-        let first_ms = all.values().filter_map(|used| used.first_ms).min();
-        let time_ms = first_ms.map_or(0, |first_ms| now_ms().saturating_sub(first_ms));
-        Observation {
-            accesses: all.keys().filter_map(|stored| Access::parse(stored)).collect(),
-            time: Duration::from_millis(time_ms.clamp(0, Resource::Access.kept_ms()).unsigned_abs()),
+        let (prefix, mut accesses, mut first_ms) = (Resource::Access.key(""), BTreeSet::new(), now_ms());
+        let mut after = prefix.clone();
+        while let piece @ [.., (last, _)] = self.records_after(&prefix, &after).as_slice() {
+            accesses.extend(piece.iter().filter_map(|(key, _)| Access::parse(key.strip_prefix(&prefix)?)));
+            let times =
+                piece.iter().filter_map(|(_, value)| serde_json::from_slice::<Use>(value).ok()?.first_ms);
+            first_ms = times.fold(first_ms, i64::min);
+            after.clone_from(last);
         }
+        let time_ms = now_ms().saturating_sub(first_ms).clamp(0, Resource::Access.kept_ms());
+        Observation { accesses, time: Duration::from_millis(time_ms.unsigned_abs()) }
+    }
+
+    fn records_after(&self, prefix: &str, key: &str) -> Vec<(String, Bytes)> {
+        let content = self.store.content();
+        let later = content.records.range::<str, _>((Bound::Excluded(key), Bound::Unbounded));
+        let piece = later.take_while(|(key, _)| key.starts_with(prefix)).take(PIECE_MAX);
+        piece.map(|(key, record)| (key.clone(), record.value.clone())).collect()
     }
 }

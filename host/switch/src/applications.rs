@@ -7,12 +7,13 @@ const NAMELESS: &str = "(no client id)";
 /// The words with which Kafka Streams ends the name of an instance.
 const THREADS: [&str; 2] = ["StreamThread", "GlobalStreamThread"];
 /// The client ids that libraries and tools choose, and the beginnings of those with a version.
-const DEFAULTS: [&str; 10] = [
+const DEFAULTS: [&str; 11] = [
     NAMELESS,
     "adminclient",
     "console-consumer",
     "console-producer",
     "consumer",
+    "consumer-null",
     "kafkajs",
     "kgo",
     "producer",
@@ -37,6 +38,10 @@ impl Client {
         let random = words.windows(5).position(is_uuid);
         let thread = words.iter().position(|word| THREADS.contains(word));
         words.truncate(random.into_iter().chain(thread).min().unwrap_or(usize::MAX));
+        // Kafka Streams appends this to a client id that it is given.
+        if let [_, .., "admin"] = words[..] {
+            words.pop();
+        }
         while words.pop_if(|word| word.bytes().all(|byte| byte.is_ascii_digit())).is_some() {}
         Some(printable(&words.join("-")))
             .filter(|name| !name.is_empty())
@@ -74,6 +79,8 @@ mod tests {
             (ANONYMOUS, &format!("count-{uuid}-StreamThread-1-consumer"), "count"),
             (ANONYMOUS, &format!("count-{uuid}-admin"), "count"),
             (ANONYMOUS, "count-StreamThread-2-restore-consumer", "count"),
+            (ANONYMOUS, "count-admin", "count"),
+            (ANONYMOUS, "admin", "admin"),
             (ANONYMOUS, uuid, NAMELESS),
             (ANONYMOUS, "", NAMELESS),
         ] {

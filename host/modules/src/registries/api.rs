@@ -67,19 +67,16 @@ pub(super) enum Kind {
     /// No server has responded at all.
     Silent,
     Refused,
-    /// The schema is at fault, so that asking again would not help.
-    Unusable,
+    /// Asking again would not help.
+    TooLarge,
 }
 
 impl Failure {
-    fn unusable(text: impl Into<String>) -> Self {
-        Self { text: text.into(), kind: Kind::Unusable }
-    }
-
     fn too_large() -> Self {
-        Self::unusable(format!(
+        let text = format!(
             "it has more than {BYTES_MAX} bytes or {REFERENCES_MAX} references, with all that it refers to"
-        ))
+        );
+        Self { text, kind: Kind::TooLarge }
     }
 }
 
@@ -111,7 +108,7 @@ impl Api {
     /// Returns `None` if the id is unknown.
     pub(super) async fn schema(&self, id: u32) -> Result<Option<Usable>, Failure> {
         match self.source(id).await {
-            Err(Failure { text, kind: Kind::Unusable }) => Ok(Some(Err(text))),
+            Err(Failure { text, kind: Kind::TooLarge }) => Ok(Some(Err(text))),
             other => other.map(|found| found.map(Ok)),
         }
     }
@@ -152,7 +149,8 @@ impl Api {
         &self,
         Reference { subject, version, .. }: &Reference,
     ) -> Result<Registered, Failure> {
-        let missing = || Failure::unusable("it refers to a schema that the registry lacks");
+        // This may pass, because one server of the registry may lag.
+        let missing = || Failure::from("it lacks a schema to which another one refers".to_owned());
         // A proxy would resolve these as folders.
         let subject = Some(subject)
             .filter(|subject| !["", ".", ".."].contains(&subject.as_str()))

@@ -57,16 +57,22 @@ impl Mock {
 }
 
 #[tokio::test]
-async fn a_schema_that_can_never_be_used_is_no_outage() {
+async fn a_schema_that_is_too_large_is_no_outage() {
     let mock = Mock::start();
-    let references = json!([{ "name": "a", "subject": "deleted", "version": 1 }]);
-    mock.set(1, "s", (200, json!({ "schema": "a", "references": references })));
-    mock.set(2, "s", (200, json!({ "schema": " ".repeat(9 << 20) })));
-    for (id, expected) in [(1, "that the registry lacks"), (2, "more than")] {
-        let answer = mock.ask(id, "s").await;
-        assert!(matches!(&answer, Ok(Answer::Unusable(text)) if text.contains(expected)), "{answer:?}");
-    }
+    mock.set(1, "s", (200, json!({ "schema": " ".repeat(9 << 20) })));
+    let answer = mock.ask(1, "s").await;
+    assert!(matches!(&answer, Ok(Answer::Unusable(text)) if text.contains("more than")), "{answer:?}");
     assert!(mock.registries.problems().is_empty());
+}
+
+#[tokio::test]
+async fn a_reference_that_a_lagging_server_lacks_is_asked_for_again() {
+    let (mock, references) = (Mock::start(), json!([{ "name": "a", "subject": "late", "version": 1 }]));
+    mock.set(1, "s", (200, json!({ "schema": "a", "references": references })));
+    assert!(mock.ask(1, "s").await.unwrap_err().contains("lacks a schema"));
+    let path = "/subjects/late/versions/1?deleted=true".to_owned();
+    lock(&mock.responses).insert(path, (200, json!({ "schema": "b" })));
+    assert!(matches!(mock.ask(1, "s").await, Ok(Answer::Found(_))));
 }
 
 #[tokio::test]

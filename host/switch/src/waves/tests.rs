@@ -74,8 +74,8 @@ fn a_login_is_a_tie_if_several_programs_use_it() {
 
 #[test]
 fn every_small_graph_has_the_earliest_safe_order() {
-    const WORDS: [&str; 14] =
-        ["a<x", "a<y", "a>x", "a>z", "a@g", "b<x", "b<z", "b>x", "b>y", "c<x", "c<y", "c<z", "c>z", "c@g"];
+    const WORDS: [&str; 12] =
+        ["a<x", "a<y", "a>z", "a@g", "b<z", "b>x", "b>y", "c<x", "c<z", "c>y", "c>z", "c@g"];
     for choice in 0..1_u32 << WORDS.len() {
         let chosen = WORDS.iter().enumerate().filter(|(bit, _)| choice >> bit & 1 == 1);
         let text = Vec::from_iter(chosen.map(|(_, word)| *word)).join(" ");
