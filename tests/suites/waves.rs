@@ -148,7 +148,8 @@ fn a_running_mirror_makes_way(site: &mut Plain, kcat: &Tool) -> anyhow::Result<(
     let line =
         format!("mirror --direct --source {source} --target {target} --topics words,counts --groups .*");
     let mut command = Command::new(programs::verbatim()?);
-    command.args(line.split(' ')).stdout(log.reopen()?).stderr(File::options().append(true).open(&log)?);
+    let output = File::options().append(true).open(&log)?;
+    command.args(line.split(' ')).stdout(output.try_clone()?).stderr(output);
     let (_mirror, copies) = (Killed(command.spawn()?), bench::client(&site.clusters[1])?);
     let end = || anyhow::Ok(copies.latest(("words", 0))?.0);
     wait_for("copy", PATIENCE, || Ok(end().ok().filter(|end| *end == 1)))?;
@@ -158,7 +159,10 @@ fn a_running_mirror_makes_way(site: &mut Plain, kcat: &Tool) -> anyhow::Result<(
         ended.last("migration")?["pause_ms"]
     ));
     let said = std::fs::read_to_string(&log)?;
-    ensure!(said.contains("another mirror copies"), said);
+    // An even division would leave it one of its two partitions.
+    let has_lost =
+        |topic| said.lines().any(|line| line.contains("another mirror copies") && line.contains(topic));
+    ensure!(has_lost("words") && has_lost("counts"), said);
     kcat.succeed_with(
         &["-b", &site.gateway.bootstrap(), "-X", "client.id=shop", "-P", "-t", "words"],
         b"later\n",

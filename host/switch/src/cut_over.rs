@@ -121,7 +121,7 @@ impl CutOver {
                 if reports.iter().any(Report::is_recent) {
                     reports.retain(Report::is_recent);
                 }
-                let (found, _) = self.examine(&Era::of(source, &route)?, &route, &reports, scope).await?;
+                let (mut found, _) = self.examine(&Era::of(source, &route)?, &route, &reports, scope).await?;
                 // The operator may just have removed a cause.
                 let is_final = |report: &Report| {
                     report.checked.as_ref().is_some_and(|checked| checked.problems.is_empty())
@@ -129,10 +129,8 @@ impl CutOver {
                 if reports.iter().all(is_final) || begun.elapsed() > REPORTED_MAX {
                     let mut observation = source.observation();
                     observation.accesses.retain(|one| !one.is_of_topic() || scope.topics.contains(&one.name));
-                    return Ok(Findings {
-                        waves: Waves::new(&observation, &scope.topics, &found.clients),
-                        ..found
-                    });
+                    found.waves = Waves::new(&observation, &scope.topics, &found.clients);
+                    return Ok(found);
                 }
                 sleep(PAUSE).await;
             }

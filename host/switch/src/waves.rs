@@ -10,14 +10,12 @@ mod ties;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-
 use self::components::Graph;
 use crate::accesses::{Access, Observation, Operation};
 use crate::report::Client;
 use crate::site::Site;
 
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub struct Waves {
     /// The time for which the gateways have watched the applications.
     pub observed_ms: u64,
@@ -25,7 +23,7 @@ pub struct Waves {
     pub waves: Vec<Wave>,
 }
 
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub struct Wave {
     pub applications: Vec<Application>,
     /// Those that its applications write. The last wave also has the topics without a known writer.
@@ -35,7 +33,7 @@ pub struct Wave {
     pub ties: Vec<String>,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Debug)]
 pub struct Application {
     pub name: String,
     /// The other applications that read what it writes.

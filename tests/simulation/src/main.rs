@@ -25,7 +25,7 @@ mod world;
 use mutants::Mutant;
 use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 300;
 const LIVE_SEEDS: u64 = 40;
 const MIRRORED_SEEDS: u64 = 13;
 const RESTRICTED_SEEDS: u64 = 100;

@@ -37,7 +37,7 @@ pub struct Findings {
     pub waves: Waves,
     /// The first offsets of the open transactions that the cut-over does not wait for by itself.
     pub foreign_transactions: BTreeSet<(Partition, i64)>,
-    pub(super) shortest_session: Option<Duration>,
+    shortest_session: Option<Duration>,
 }
 
 /// Judges a migration of which an earlier run has moved the topics or the clients.
