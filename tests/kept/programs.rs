@@ -73,3 +73,6 @@ mod release_329cb8dd {
     program!(join, "329cb8dd/programs/host/metadata/examples", "join.rs", no_run);
     program!(read, "329cb8dd/programs/host/client/examples", "read.rs", no_run);
 }
+
+#[doc = include_str!("b0127c61/programs/documentation.md")]
+mod b0127c61 {}

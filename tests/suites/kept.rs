@@ -23,7 +23,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
-const RELEASES: [&str; 3] = ["f03f8f7", "b022b56", "329cb8dd"];
+const RELEASES: [&str; 4] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.

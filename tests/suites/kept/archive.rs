@@ -9,11 +9,9 @@ use tempfile::TempDir;
 use verbatim_tests::kafka::{Data, Kafka};
 use verbatim_tests::run;
 
-const RELEASE: &str = "329cb8dd";
-
 /// Starts the source and the target of the kept direct migrations. Returns `None` if Kafka is missing.
-pub(crate) fn start_migrations() -> anyhow::Result<Option<(Kafka, Kafka)>> {
-    let archive = Archive::unpack("migrations")?;
+pub(crate) fn start_migrations(release: &str) -> anyhow::Result<Option<(Kafka, Kafka)>> {
+    let archive = Archive::unpack(release, "migrations")?;
     let (source, target) = thread::scope(|scope| {
         let source = scope.spawn(|| archive.start("source"));
         let target = archive.start("target");
@@ -23,22 +21,26 @@ pub(crate) fn start_migrations() -> anyhow::Result<Option<(Kafka, Kafka)>> {
 }
 
 /// An unpacked archive.
-pub(super) struct Archive(TempDir);
+pub(super) struct Archive {
+    kept: PathBuf,
+    unpacked: TempDir,
+}
 
 impl Archive {
-    pub(super) fn unpack(name: &str) -> anyhow::Result<Self> {
-        let (file, unpacked) = (folder(RELEASE).join(format!("{name}.tar.gz")), TempDir::new()?);
+    pub(super) fn unpack(release: &str, name: &str) -> anyhow::Result<Self> {
+        let (kept, unpacked) = (folder(release), TempDir::new()?);
+        let file = kept.join(format!("{name}.tar.gz"));
         run::run(Command::new("tar").arg("-xzf").arg(file).current_dir(&unpacked), b"")?.success()?;
-        Ok(Self(unpacked))
+        Ok(Self { kept, unpacked })
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.unpacked.path().join(name)
     }
 
     /// Starts a broker with a copy of one of the folders. Returns `None` if Kafka is missing.
     pub(super) fn start(&self, name: &str) -> anyhow::Result<Option<Kafka>> {
-        let settings = fs::read_to_string(folder(RELEASE).join("broker.properties"))?;
+        let settings = fs::read_to_string(self.kept.join("broker.properties"))?;
         Kafka::start_from_with(&Data::read(&self.path(name))?, &Vec::from_iter(settings.lines()))
     }
 }

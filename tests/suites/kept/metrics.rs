@@ -1,4 +1,4 @@
-//! The metrics in each `metrics.txt`, which a host with a mirror must serve with their types, labels and label values.
+//! The metrics in each `metrics.txt`, which a gateway or a host with a mirror must serve with their types, labels and label values.
 
 use super::{COPY, check_lines, home_with_data};
 use crate::metrics::get;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
+use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::Home;
 use verbatim_tests::wait_for;
 
@@ -22,11 +23,12 @@ fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
     let config = file.path().display().to_string();
     let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0", "--config-file", &config]);
     let host = home.start()?;
+    let gateway = Gateway::start(&source.bootstrap(), &[])?;
     let (address, mut last) = (host.metrics_address()?, Ok(()));
     // Many series appear only once the mirror has copied something, and one after a refusal.
     let complete = wait_for("complete metrics", Duration::from_secs(60), || {
         Client::connect(host.address())?.produce(COPY, None, &batch(0, 0, &["no tag"])?)?;
-        let served = get(address, "/metrics")?;
+        let served = get(address, "/metrics")? + &gateway.get("/metrics")?.1;
         last = check_lines("metrics.txt", |line| check(line, &served));
         Ok(last.is_ok().then_some(()))
     });

@@ -1,4 +1,4 @@
-//! Direct migrations in which 329cb8dd was killed. Each has the topics `PHASE.events` and `PHASE.table`, and the group `PHASE`.
+//! Direct migrations in which a release was killed. Each has the topics `PHASE.events` and `PHASE.table`, and the group `PHASE`.
 
 mod cluster;
 
@@ -10,6 +10,9 @@ use verbatim_tests::migration::{Ended, Migrating};
 use verbatim_tests::parts::{Part, together};
 use verbatim_tests::{programs, run, tools};
 
+/// The releases that have introduced the formats of `__verbatim_direct`.
+const FORMAT_1: &str = "329cb8dd";
+const FORMAT_2: &str = "b0127c61";
 /// The phases in which the applications still use the source.
 const COPYING: [&str; 7] = ["created", "starting", "copying", "filling", "rolling", "cleaning", "ready"];
 /// The phases of the cut-over that can be undone, and those that cannot.
@@ -17,14 +20,36 @@ const FENCED: [&str; 2] = ["fenced", "sealed"];
 const DECIDED: [&str; 4] = ["decided", "restored", "opened", "complete"];
 
 #[test]
-fn each_phase_is_continued_to_an_equal_copy() -> anyhow::Result<()> {
-    let Some(pair) = Pair::start()? else { return Ok(()) };
+fn each_phase_of_format_1_is_continued_to_an_equal_copy() -> anyhow::Result<()> {
+    continues(FORMAT_1)
+}
+
+#[test]
+fn each_phase_of_format_2_is_continued_to_an_equal_copy() -> anyhow::Result<()> {
+    continues(FORMAT_2)
+}
+
+#[test]
+fn old_copies_are_verified_and_aborted_unless_their_promotion_is_decided() -> anyhow::Result<()> {
+    let Some(pair) = Pair::start(FORMAT_1)? else { return Ok(()) };
+    let verified = pair.names_flaws();
+    aborts(&pair).and(verified)
+}
+
+#[test]
+#[ignore = "long: the short run only continues these migrations"]
+fn copies_of_format_2_are_aborted_unless_their_promotion_is_decided() -> anyhow::Result<()> {
+    Pair::start(FORMAT_2)?.map_or(Ok(()), |pair| aborts(&pair))
+}
+
+fn continues(release: &str) -> anyhow::Result<()> {
+    let Some(pair) = Pair::start(release)? else { return Ok(()) };
     in_each_phase("kept, continued", &|phase| {
         if COPYING.contains(&phase) {
             pair.source.advance(phase)?;
         }
         let ended = pair.moves(phase, "", (&pair.source, &pair.target))?;
-        if ["starting", "ready"].contains(&phase) {
+        if release == FORMAT_1 && ["starting", "ready"].contains(&phase) {
             // The plan warns that the old fillers can mislead searches by time.
             ended.says(&["release 329cb8dd"])?;
         }
@@ -32,16 +57,12 @@ fn each_phase_is_continued_to_an_equal_copy() -> anyhow::Result<()> {
     })
 }
 
-#[test]
-fn old_copies_are_verified_and_aborted_unless_their_promotion_is_decided() -> anyhow::Result<()> {
-    let Some(pair) = Pair::start()? else { return Ok(()) };
-    let verified = pair.names_flaws();
+fn aborts(pair: &Pair) -> anyhow::Result<()> {
     in_each_phase("kept, aborted", &|phase| match phase {
         "complete" => pair.refuses_abort(phase).and_then(|()| pair.returns(phase)),
         _ if DECIDED.contains(&phase) => pair.refuses_abort(phase),
         _ => pair.aborts(phase),
     })
-    .and(verified)
 }
 
 fn in_each_phase(suite: &str, test: &(dyn Fn(&str) -> anyhow::Result<()> + Sync)) -> anyhow::Result<()> {
@@ -55,9 +76,9 @@ struct Pair {
 }
 
 impl Pair {
-    fn start() -> anyhow::Result<Option<Self>> {
+    fn start(release: &str) -> anyhow::Result<Option<Self>> {
         let Some(consumer) = tools::python("sequence.py")? else { return Ok(None) };
-        let Some((source, target)) = start_migrations()? else { return Ok(None) };
+        let Some((source, target)) = start_migrations(release)? else { return Ok(None) };
         Ok(Some(Self {
             source: Cluster::new(source, consumer.clone())?,
             target: Cluster::new(target, consumer)?,

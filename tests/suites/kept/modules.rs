@@ -18,7 +18,7 @@ const INVALID_RECORD: i16 = 87;
 #[test]
 fn a_rule_of_a_standalone_host_judges_and_can_be_rolled_back() -> anyhow::Result<()> {
     let home = Home::new()?;
-    copy(&Archive::unpack("modules")?.path("standalone"), &home.data())?;
+    copy(&Archive::unpack("329cb8dd", "modules")?.path("standalone"), &home.data())?;
     let host = home.start()?;
     changes(&host, 1)
         .and_then(|()| rolls_back(&host, "suffix"))
@@ -29,7 +29,7 @@ fn a_rule_of_a_standalone_host_judges_and_can_be_rolled_back() -> anyhow::Result
 
 #[test]
 fn a_rule_of_a_cluster_reaches_an_upgraded_host_and_a_new_one() -> anyhow::Result<()> {
-    let archive = Archive::unpack("modules")?;
+    let archive = Archive::unpack("329cb8dd", "modules")?;
     let Some(kafka) = archive.start("broker")? else { return Ok(()) };
     let access = ["--authorizer", "--super-users", "User:ANONYMOUS"];
     let home = |node| {

@@ -38,23 +38,23 @@ LEFT_OUT = re.compile(r"(\.lock|\.deleted|control\.sock|compiled)$")
 
 PRODUCE, DELETE_RECORDS, WRITE_MARKERS, DELETE_ACLS, ALTER_CONFIGS = 0, 21, 27, 31, 44
 FILLERS = r'/[-\w]+/fillers/0.{1,2}\{"version":1,"record":\{"stage":'
-PROMOTION = r'\w+/[-\w]+/promotion.{1,2}\{"version":1,"record":\{"ends":'
-ENDS = (PRODUCE, PROMOTION + r"\[")
+STAGE = r'\w+/stage/[-/\w]+.{1,3}\{"version":1,.*"stage":'
+ENDS = (PRODUCE, STAGE + r'\{"promoted"')
 # For each phase, requests to the target in their order: the API key, and the bytes after "PHASE." in a topic's
 # name. The command is killed at the last one, which the target does not get.
 STOPS = {
-    "created": [(PRODUCE, r"\w+/claim")],
+    "created": [(PRODUCE, STAGE + '"copy"')],
     "starting": [(PRODUCE, f'events{FILLERS}"start"'), (DELETE_RECORDS, "events")],
     "copying": [(WRITE_MARKERS, "events")] * 3,
     "filling": [(PRODUCE, f'table{FILLERS}"rolling"')],
     "rolling": [(PRODUCE, f'table{FILLERS}"cleaning"')],
     "cleaning": [(PRODUCE, f'table{FILLERS}"cleaning"'), (ALTER_CONFIGS, "table")],
     "ready": [],
-    "fenced": [(PRODUCE, PROMOTION)],
+    "fenced": [(PRODUCE, STAGE + '"sealed"')],
     "sealed": [ENDS],
     "decided": [ENDS, (ALTER_CONFIGS, "")],
     "restored": [ENDS, (DELETE_ACLS, "")],
-    "opened": [(PRODUCE, PROMOTION + r'[^}]*"is_complete":true')],
+    "opened": [(PRODUCE, STAGE + '.*"is_complete":true')],
     "complete": [],
 }
 
