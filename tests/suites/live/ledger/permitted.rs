@@ -1,6 +1,7 @@
-//! All that applications may notice of a fault. Each entry follows from a client's default time limit that the fault can exceed.
+//! All that applications may notice of a fault. Each entry follows from a client's default time limit that the fault can exceed,
+//! or from a defect that the client also has without a gateway.
 //!
-//! There is none for a fault of the command, a killed gateway, a paused broker or one of three that is killed, and none for a producer.
+//! There is none for a fault of the command, a killed gateway or a paused broker, and none for a producer.
 
 use verbatim_tests::migration::live::{Application, Family};
 
@@ -46,7 +47,7 @@ const LOST_IN_TRANSACTION: &[&str] = &[
 /// The clients that give up their partitions by their own clock. A restarted coordinator begins new sessions.
 const IMPATIENT: &[Family] = &[Family::Librdkafka, Family::FranzGo];
 
-const PERMITS: [Permit; 6] = [
+const PERMITS: [Permit; 7] = [
     Permit {
         faults: &["pause-gateway"],
         families: &Family::ALL,
@@ -94,6 +95,14 @@ const PERMITS: [Permit; 6] = [
         errors: &["i/o timeout", "EOF", "connection reset by peer", "broker closed the connection"],
         excuses: Some(Anomaly::Unreported),
         reason: "franz-go retries for only 30 s, and then does not know whether its commit has succeeded",
+    },
+    Permit {
+        faults: &["kill-source", "kill-target"],
+        families: &[Family::Librdkafka],
+        roles: &["copy"],
+        errors: &[" error TimeoutError()"],
+        excuses: None,
+        reason: "send_offsets_to_transaction hangs if the group's coordinator leaves the cluster (librdkafka's issue 5511)",
     },
 ];
 

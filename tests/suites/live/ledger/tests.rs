@@ -143,6 +143,7 @@ fn an_error_must_be_listed_for_its_fault_and_its_client() -> anyhow::Result<()> 
         (Some("pause-command"), LOST),
         (Some(KILL_CLUSTER), LOST),
         (Some("kill-source"), "other.1 error lost 1 partitions"),
+        (Some("kill-source"), "copier.1 error TimeoutError()"),
         (PAUSE, r#"copier.1 error "the transaction was not committed\nINVALID_TXN_STATE""#),
         (PAUSE, "reader.2 error org.apache.kafka.clients.consumer.OffsetOutOfRangeException"),
         (PAUSE, "reader.2 error i/o timeout"),
