@@ -1,6 +1,7 @@
 //! The same applications use three brokers directly and through two gateways. Whatever works directly during an outage works through the
 //! gateways too, also while their own topic accepts no writes.
 
+mod members;
 mod outages;
 pub(crate) mod traffic;
 
@@ -18,12 +19,17 @@ use verbatim_tests::{BesideLog as _, announce};
 const DIRECT: &str = "direct";
 const FORWARDED: &str = "forwarded";
 /// The topic of the gateways inherits two in-sync replicas. Those of the applications need only one.
-const SETTINGS: &[&str] =
-    &["min.insync.replicas=2", "auto.create.topics.enable=false", "log.retention.ms=-1"];
+const SETTINGS: &[&str] = &[
+    "min.insync.replicas=2",
+    "auto.create.topics.enable=false",
+    "log.retention.ms=-1",
+    "offsets.topic.num.partitions=3",
+];
 
 struct Site<'a> {
     kafka: Kafka,
     gateways: [Gateway; 2],
+    balancer: Balancer,
     traffic: &'a [Traffic; 2],
 }
 
@@ -40,11 +46,11 @@ fn whatever_works_directly_works_through_the_gateways() -> anyhow::Result<()> {
         Gateway::start_fixed(&kafka.bootstrap(), &[&["--advertise", &front.to_string()], more].concat())
     };
     let gateways = [start(&[])?, start(&["--target", &absent])?];
-    let _balancer = Balancer::start(front, gateways.each_ref().map(Gateway::address))?;
+    let balancer = Balancer::start(front, gateways.each_ref().map(Gateway::address))?;
     require_ids(&gateways[0], &[FORWARDED])?;
     let first = kafka.addresses().first().context("no broker")?.to_string();
     let traffic = &[Traffic::start(&first, DIRECT)?, Traffic::start(&front.to_string(), FORWARDED)?];
-    let mut site = Site { kafka, gateways, traffic };
+    let mut site = Site { kafka, gateways, balancer, traffic };
     let feed = || traffic.iter().try_for_each(Traffic::feed);
     let result = repeat_during(Duration::from_millis(400), feed, || {
         outages::ALL.into_iter().try_for_each(|(name, outage)| {

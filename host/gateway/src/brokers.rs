@@ -23,6 +23,8 @@ use crate::config::Role;
 
 /// The time after which the slot of a broker that has gone is free for another one.
 const KEPT: Duration = Duration::from_secs(24 * 3_600);
+/// The time in which clients that follow the metadata learn that a broker has left.
+const NOTICED_WITHIN: Duration = Duration::from_secs(3);
 const BACKLOG: u32 = 1_024;
 
 /// Takes the socket of each port. A simulation has none.
@@ -65,6 +67,8 @@ struct State {
 struct Node {
     address: String,
     is_running: bool,
+    /// The time since which its cluster does not list it.
+    unlisted: Option<tokio::time::Instant>,
 }
 
 #[derive(Serialize)]
@@ -96,13 +100,12 @@ impl Brokers {
     /// Takes over the running brokers of a cluster.
     pub(crate) fn update(&self, role: Role, running: Vec<Broker>) {
         let state = &mut *self.state();
-        state
-            .nodes
-            .iter_mut()
-            .filter(|((its, _), _)| *its == role)
-            .for_each(|(_, node)| node.is_running = false);
+        for (_, node) in state.nodes.iter_mut().filter(|((its, _), _)| *its == role) {
+            node.is_running = false;
+            node.unlisted.get_or_insert_with(tokio::time::Instant::now);
+        }
         for Broker { id, address } in running {
-            state.nodes.insert((role, id), Node { address, is_running: true });
+            state.nodes.insert((role, id), Node { address, is_running: true, unlisted: None });
             state.seen.insert(id, Instant::now());
         }
     }
@@ -168,7 +171,7 @@ impl Brokers {
         if id >= 0 && state.nodes.get(&(role, id)).is_none_or(|node| !node.is_running) {
             let address =
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-            state.nodes.insert((role, id), Node { address, is_running: false });
+            state.nodes.insert((role, id), Node { address, is_running: false, unlisted: None });
             state.seen.insert(id, Instant::now());
             state.slots = slots::assign(&state.slots, &Slots::new(), &[id]);
         }
@@ -189,11 +192,7 @@ impl Brokers {
     /// Returns the broker for which a port or a name stands.
     pub(crate) fn behind(&self, role: Role, entrance: Entrance) -> Option<Broker> {
         let state = self.state();
-        let id = match entrance {
-            Entrance::Bootstrap => return None,
-            Entrance::Port(port) => *state.slots.get(state.ports.iter().find(|(_, its)| **its == port)?.0)?,
-            Entrance::Name(id) => id,
-        };
+        let id = state.id_of(entrance)?;
         Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
     }
 
@@ -202,6 +201,16 @@ impl Brokers {
         Some(Broker {
             id,
             address: state.nodes.get(&(role, id)).filter(|node| node.is_running)?.address.clone(),
+        })
+    }
+
+    /// Returns true if the broker of a port or a name is missing for so long that only a client which ignores the metadata asks for it.
+    pub(crate) fn has_left(&self, role: Role, entrance: Entrance) -> bool {
+        let state = self.state();
+        state.id_of(entrance).is_some_and(|id| match state.nodes.get(&(role, id)) {
+            Some(node) => node.unlisted.is_some_and(|since| since.elapsed() >= NOTICED_WITHIN),
+            // It has left before this gateway started.
+            None => state.seen.contains_key(&id),
         })
     }
 
@@ -245,6 +254,18 @@ impl Brokers {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn id_of(&self, entrance: Entrance) -> Option<i32> {
+        match entrance {
+            Entrance::Bootstrap => None,
+            Entrance::Port(port) => {
+                self.slots.get(self.ports.iter().find(|(_, its)| **its == port)?.0).copied()
+            }
+            Entrance::Name(id) => Some(id),
+        }
     }
 }
 

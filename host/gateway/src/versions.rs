@@ -2,8 +2,9 @@
 
 mod asked;
 
-use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::ApiVersionsResponse;
+use verbatim_protocol::messages::api_versions_response::ApiVersion;
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 pub(crate) use self::asked::Asked;
 
@@ -121,13 +122,18 @@ pub(crate) fn offer(mut response: ApiVersionsResponse, asked: i16) -> (i16, ApiV
         return (asked, response);
     }
     let refusal = ApiVersionsResponse::default().with_api_keys(Vec::from_iter(own.cloned()));
-    (0, refusal.with_error_code(verbatim_protocol::ErrorCode::UnsupportedVersion.number()))
+    (0, refusal.with_error_code(ErrorCode::UnsupportedVersion.number()))
+}
+
+/// Works like [`offer`] while the broker does not respond. Clients before version 3 may ignore an error, so they get no response.
+pub(crate) fn outage(asked: i16) -> Option<(i16, ApiVersionsResponse)> {
+    let own = ApiVersion::default().with_api_key(ApiKey::ApiVersions.number()).with_max_version(i16::MAX);
+    let failed = ApiVersionsResponse::default().with_error_code(ErrorCode::RequestTimedOut.number());
+    (asked >= 3).then(|| offer(failed.with_api_keys(vec![own]), asked))
 }
 
 #[cfg(test)]
 mod tests {
-    use verbatim_protocol::messages::api_versions_response::ApiVersion;
-
     use super::*;
 
     #[test]
@@ -142,5 +148,11 @@ mod tests {
         assert_eq!(offer(broker.clone(), 3), (3, of(&[(0, 0, 12), (3, 1, 5), (18, 0, 3)])));
         assert_eq!(offer(broker, 4), (0, of(&[(18, 0, 3)]).with_error_code(35)));
         assert!(APIS.is_sorted() && is_offered(0, 12) && !is_offered(0, 13) && !is_offered(58, 0));
+    }
+
+    #[test]
+    fn an_outage_is_reported_in_a_version_that_both_sides_know() {
+        let reported = |asked| outage(asked).map(|(version, response)| (version, response.error_code));
+        assert_eq!([2, 3, 99].map(reported), [None, Some((3, 7)), Some((0, 35))]);
     }
 }

@@ -1,7 +1,8 @@
 //! The outages. Each begins with the cluster that the one before it has left. Broker 1 is the controller.
 
+use super::members::Members;
 use super::traffic::Traffic;
-use super::{DIRECT, Site};
+use super::{DIRECT, FORWARDED, Site};
 use crate::gateway::wire::{Wire, fetch, name};
 use crate::gateway_differential::client::{Client, To};
 use crate::gateway_differential::topics::{produce, produced};
@@ -12,23 +13,30 @@ use std::time::{Duration, Instant};
 use verbatim_client::table;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_protocol::messages::{AlterClientQuotasRequest, ListOffsetsRequest, MetadataRequest};
+use verbatim_protocol::messages::{
+    AlterClientQuotasRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
+};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
+use verbatim_tests::proxy::balancer::port_after;
 use verbatim_tests::soak;
 
 type Outage = fn(&mut Site<'_>) -> anyhow::Result<()>;
 
-pub(super) const ALL: [(&str, Outage); 5] = [
+pub(super) const ALL: [(&str, Outage); 6] = [
     ("a rolling restart", rolling_restart),
     ("one broker lost for good", one_broker_lost),
     ("two brokers down", two_brokers_down),
     ("a leader that keeps its high watermark back", lagging_leader),
+    ("a broker that returns", returning_broker),
     ("exhausted quotas", exhausted_quotas),
 ];
 /// Longer than a lease.
 const OUTLASTED: Duration = Duration::from_secs(33);
+const INVALID_REQUEST: i16 = 42;
+const BROKER: i8 = 4;
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 fn rolling_restart(site: &mut Site<'_>) -> anyhow::Result<()> {
@@ -42,8 +50,12 @@ fn rolling_restart(site: &mut Site<'_>) -> anyhow::Result<()> {
 }
 
 fn one_broker_lost(site: &mut Site<'_>) -> anyhow::Result<()> {
+    let ways = [(DIRECT, site.first()?), (FORWARDED, site.balancer.address)];
+    let mut members = Members::start(site.first()?, 3, &ways)?;
+    members.commit("before")?;
     site.kafka.kill(3)?;
-    site.wait_for_replicas(2)
+    site.wait_for_replicas(2)?;
+    members.commit("after")
 }
 
 fn two_brokers_down(site: &mut Site<'_>) -> anyhow::Result<()> {
@@ -86,10 +98,26 @@ fn lagging_leader(site: &mut Site<'_>) -> anyhow::Result<()> {
     site.stay_ready()
 }
 
-/// Lets another client use up the quotas that it shares with the gateways. The applications have their own.
-fn exhausted_quotas(site: &mut Site<'_>) -> anyhow::Result<()> {
+/// Broker 1 answers for broker 2 until that returns, although both gateways have started without it.
+fn returning_broker(site: &mut Site<'_>) -> anyhow::Result<()> {
+    let broker = DescribeConfigsResource::default().with_resource_type(BROKER).with_resource_name("2".into());
+    let request = DescribeConfigsRequest::default().with_resources(vec![broker]);
+    // Only a broker itself describes its configs.
+    let answers = |wire: &mut Wire, code| {
+        let results = wire.call(4, &request)?.results;
+        ensure!(results.iter().map(|result| result.error_code).eq([code]), "{results:?}");
+        Ok(())
+    };
+    let connect = |gateway: &Gateway| Wire::connect(port_after(gateway.address(), 2));
+    let mut wires = site.gateways.iter().map(connect).collect::<anyhow::Result<Vec<_>>>()?;
+    wires.iter_mut().try_for_each(|wire| answers(wire, INVALID_REQUEST))?;
     site.kafka.start_again(2)?;
     site.wait_for_replicas(2)?;
+    wires.iter_mut().try_for_each(|wire| eventually("response of broker 2", || answers(wire, 0)))
+}
+
+/// Lets another client use up the quotas that it shares with the gateways. The applications have their own.
+fn exhausted_quotas(site: &mut Site<'_>) -> anyhow::Result<()> {
     let own = ["rdkafka", "kgo", "producer-1"].map(|client| quota(Some(client), 1e9));
     let request =
         AlterClientQuotasRequest::default().with_entries([&own[..], &[quota(None, 20_000.0)]].concat());

@@ -27,6 +27,8 @@ pub(super) struct Session<'a> {
     pub(super) greeting: Option<Bytes>,
     /// The era and the broker whose versions the client knows, or that it is connected to.
     chosen: Option<(u16, Broker)>,
+    /// True once the broker of its port has left the cluster, so that another one may answer for it.
+    may_have_substitute: bool,
     pub(super) upstream: Option<Pool<'a>>,
 }
 
@@ -39,6 +41,7 @@ impl<'a> Session<'a> {
             client: Arc::new(client),
             greeting: None,
             chosen: None,
+            may_have_substitute: false,
             upstream: None,
         }
     }
@@ -78,11 +81,13 @@ impl<'a> Session<'a> {
         self.upstream(era).await?.at_home().await
     }
 
-    /// Gives up a broker of an earlier era, or one that has answered for another which is now known.
+    /// Gives up a broker of an earlier era, or one that has answered for another which is now there.
     async fn follow(&mut self, era: &Era) {
-        let own = || self.shared.brokers.behind(self.shared.side(era).role, self.entrance);
+        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let own = || brokers.behind(role, self.entrance).filter(|_| !brokers.has_left(role, self.entrance));
+        let may_differ = era.number > 0 || self.may_have_substitute;
         let is_outdated = |(its, broker): &mut (u16, Broker)| {
-            *its != era.number || era.number > 0 && own().is_some_and(|own| own.id != broker.id)
+            *its != era.number || may_differ && own().is_some_and(|own| own.id != broker.id)
         };
         if self.chosen.take_if(is_outdated).is_some()
             && let Some(old) = self.upstream.take()
@@ -92,11 +97,19 @@ impl<'a> Session<'a> {
     }
 
     /// Returns the brokers that may serve the client, in the order in which to try them.
-    fn candidates(&self, era: &Era) -> Vec<Broker> {
+    fn candidates(&mut self, era: &Era) -> Vec<Broker> {
+        if let Some((_, chosen)) = &self.chosen {
+            return vec![chosen.clone()];
+        }
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        match self.chosen.clone().map(|(_, broker)| broker).or_else(|| brokers.behind(role, self.entrance)) {
+        match brokers.behind(role, self.entrance) {
             // Any broker can tell a client that the id of the other cluster has gone.
             None if self.entrance == Entrance::Bootstrap || era.number > 0 => brokers.in_turn(role),
+            // franz-go keeps its coordinator until the connection is refused, or a broker answers NOT_COORDINATOR.
+            own if brokers.has_left(role, self.entrance) => {
+                self.may_have_substitute = true;
+                own.into_iter().chain(brokers.in_turn(role)).collect()
+            }
             own => Vec::from_iter(own),
         }
     }

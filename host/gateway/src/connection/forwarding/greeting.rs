@@ -20,7 +20,10 @@ impl<'a> Forwarder<'a> {
         {
             (era, known) = (other, self.session.versions(other).await);
         }
-        let mut known = known?;
+        let mut known = match known {
+            Ok(known) => known,
+            Err(reason) => return self.report_outage(&frame, reason).await,
+        };
         if shared.translates() {
             offers::restrict(
                 &mut known,
@@ -36,6 +39,15 @@ impl<'a> Forwarder<'a> {
             response::encode(version, frame.correlation_id, &offered.into()).map_err(Closed::because)?,
         )
         .await
+    }
+
+    /// Closes the connection after a retriable error. franz-go would take an end without any response for a lack of TLS, and give up.
+    async fn report_outage(&mut self, frame: &Frame<'a>, reason: Closed) -> Result<(), Closed> {
+        let Some((version, response)) = versions::outage(frame.version) else { return Err(reason) };
+        let response = response::encode(version, frame.correlation_id, &response.into());
+        self.respond(response.map_err(Closed::because)?).await?;
+        // Otherwise, the client asks again in a version that it has just learned.
+        if version == frame.version { Err(reason) } else { Ok(()) }
     }
 
     /// Answers a step of the login. The last one succeeds only if the cluster accepts the client too.
