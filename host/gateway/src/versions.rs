@@ -128,7 +128,8 @@ pub(crate) fn offer(mut response: ApiVersionsResponse, asked: i16) -> (i16, ApiV
 /// Works like [`offer`] while the broker does not respond. Clients before version 3 may ignore an error, so they get no response.
 pub(crate) fn outage(asked: i16) -> Option<(i16, ApiVersionsResponse)> {
     let own = ApiVersion::default().with_api_key(ApiKey::ApiVersions.number()).with_max_version(i16::MAX);
-    let failed = ApiVersionsResponse::default().with_error_code(ErrorCode::RequestTimedOut.number());
+    // With group.protocol=consumer, franz-go keeps its partitions only after an error of a coordinator.
+    let failed = ApiVersionsResponse::default().with_error_code(ErrorCode::CoordinatorNotAvailable.number());
     (asked >= 3).then(|| offer(failed.with_api_keys(vec![own]), asked))
 }
 
@@ -153,6 +154,6 @@ mod tests {
     #[test]
     fn an_outage_is_reported_in_a_version_that_both_sides_know() {
         let reported = |asked| outage(asked).map(|(version, response)| (version, response.error_code));
-        assert_eq!([2, 3, 99].map(reported), [None, Some((3, 7)), Some((0, 35))]);
+        assert_eq!([2, 3, 99].map(reported), [None, Some((3, 15)), Some((0, 35))]);
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Starts a member at each of these addresses, each in a group of its own with this coordinator. `first` is broker 1.
+    /// Starts a member of each protocol at each of these addresses, each in a group of its own with this coordinator. `first` is broker 1.
     pub(super) fn start(
         first: SocketAddr,
         coordinator: i32,
@@ -35,11 +35,19 @@ impl Members {
             .with_topics(vec![topic.with_num_partitions(-1).with_replication_factor(-1)]);
         let response = Wire::connect(first)?.call(7, &request)?;
         ensure!(response.topics.iter().all(|one| one.error_code == 0), "{response:?}");
-        let join = |&(way, address): &(&'static str, SocketAddr)| {
-            let group = eventually("a group with this coordinator", || group_at(first, coordinator, way))?;
-            start(way, tools::find("go-member")?, &[&address.to_string(), TOPIC, &group])
-        };
-        Ok(Self { first, members: addresses.iter().map(join).collect::<Result<_, _>>()?, values: Vec::new() })
+        let mut members = Vec::new();
+        for &(way, address) in addresses {
+            for protocol in ["classic", "consumer"] {
+                let find = || group_at(first, coordinator, &format!("{way}-{protocol}"));
+                let group = eventually("a group with this coordinator", find)?;
+                members.push(start(
+                    way,
+                    tools::find("go-member")?,
+                    &[&address.to_string(), TOPIC, &group, protocol],
+                )?);
+            }
+        }
+        Ok(Self { first, members, values: Vec::new() })
     }
 
     /// Writes a value, and waits until each member has committed it. None may have had an error, or read a value twice.

@@ -1,4 +1,4 @@
-// Reads as a member of a group with franz-go's defaults: BOOTSTRAP TOPIC GROUP.
+// Reads as a member of a group with franz-go's defaults: BOOTSTRAP TOPIC GROUP classic|consumer.
 // Prints each value with "ok" once its offset is committed, and "error" with each failure.
 package main
 
@@ -12,12 +12,16 @@ import (
 )
 
 func main() {
-	member, err := kgo.NewClient(
+	options := []kgo.Opt{
 		kgo.SeedBrokers(os.Args[1]),
 		kgo.ConsumeTopics(os.Args[2]),
 		kgo.ConsumerGroup(os.Args[3]),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
-	)
+	}
+	if os.Args[4] == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	member, err := kgo.NewClient(options...)
 	if err != nil {
 		log.Fatal(err)
 	}
