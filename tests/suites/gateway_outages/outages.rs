@@ -98,7 +98,7 @@ fn lagging_leader(site: &mut Site<'_>) -> anyhow::Result<()> {
     site.stay_ready()
 }
 
-/// Broker 1 answers for broker 2 until that returns, although both gateways have started without it.
+/// Checks that broker 1 answers for broker 2 until it returns. Both gateways have started without broker 2.
 fn returning_broker(site: &mut Site<'_>) -> anyhow::Result<()> {
     let broker = DescribeConfigsResource::default().with_resource_type(BROKER).with_resource_name("2".into());
     let request = DescribeConfigsRequest::default().with_resources(vec![broker]);

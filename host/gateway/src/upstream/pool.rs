@@ -25,6 +25,7 @@ pub(crate) struct Pool<'a> {
     pub(crate) home: Broker,
     /// The time that its writes may still wait for detours.
     pub(crate) patience: Duration,
+    pub(crate) checks: detours::Checks,
     security: Security,
     greeting: Option<Bytes>,
     queue: Queue<'a>,
@@ -35,8 +36,8 @@ pub(crate) struct Pool<'a> {
 
 impl<'a> Pool<'a> {
     pub(crate) fn new(home: Broker, security: Security, greeting: Option<Bytes>, queue: Queue<'a>) -> Self {
-        let (open, coordinators) = Default::default();
-        Self { home, patience: detours::PATIENCE, security, greeting, queue, open, coordinators }
+        let (checks, open, coordinators) = Default::default();
+        Self { home, patience: detours::PATIENCE, checks, security, greeting, queue, open, coordinators }
     }
 
     pub(crate) fn set_security(&mut self, security: Security) {

@@ -1,8 +1,11 @@
 //! After a switch, it does not matter which broker a client takes for the leader or the coordinator.
 
 use crate::gateway::wire::{Wire, codes, fetch, name, produce};
+use crate::gateway_differential::client::Client;
+use crate::gateway_differential::topics::{self, LATEST};
 use anyhow::{Context as _, ensure};
-use verbatim_batch::{OVERHEAD_LEN, Prefix};
+use std::net::SocketAddr;
+use verbatim_batch::{BatchBuilder, OVERHEAD_LEN, Prefix};
 use verbatim_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -57,7 +60,7 @@ pub(super) fn any_broker_serves_any_request(site: &Plain, partitions: i32) -> an
 
 /// Reads a response that the gateway passes on in pieces. It may differ from the broker's only by the epochs of the batches.
 pub(super) fn a_large_fetch_has_no_epochs(site: &Plain) -> anyhow::Result<()> {
-    let wire = &mut connect(site, leader_and_other(site)?.0)?;
+    let wire = &mut connect(site, leader_and_other(site, 0)?.0)?;
     let end = ends(wire, 1)?.first().context("no end")?.1;
     for size in (0..LARGE_BATCHES).map(|number| 40_000 + number) {
         ensure!(
@@ -91,7 +94,7 @@ pub(super) fn a_large_fetch_has_no_epochs(site: &Plain) -> anyhow::Result<()> {
 
 /// Does what a producer does that learns of the new leader while its writes are in flight.
 fn no_write_overtakes(site: &Plain) -> anyhow::Result<()> {
-    let (leader, other) = leader_and_other(site)?;
+    let (leader, other) = leader_and_other(site, 0)?;
     let (stale, fresh) = (&mut connect(site, other)?, &mut connect(site, leader)?);
     let (request, offset) = (produce(TOPIC, &["next"])?, |response: ProduceResponse| {
         response
@@ -118,30 +121,49 @@ fn no_write_overtakes(site: &Plain) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the leader of the first partition, and another broker.
-fn leader_and_other(site: &Plain) -> anyhow::Result<(i32, i32)> {
+/// Returns the leader of a partition, and another broker.
+fn leader_and_other(site: &Plain, index: i32) -> anyhow::Result<(i32, i32)> {
     let metadata =
         Wire::connect(site.gateway.address())?.call(12, &MetadataRequest::default().with_topics(None))?;
     let topic = metadata.topics.iter().find(|topic| topic.name == Some(name(TOPIC))).context("no topic")?;
     let leader =
-        topic.partitions.iter().find(|one| one.partition_index == 0).context("no partition")?.leader_id.0;
+        topic.partitions.iter().find(|one| one.partition_index == index).context("no partition")?.leader_id.0;
     let mut leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_id.0);
     Ok((leader, leaders.find(|id| *id != leader).context("no other broker")?))
 }
 
-/// Elects another leader, and keeps the one from the switch as a follower. That would answer a fetch without an epoch.
-pub(super) fn a_former_leader_gets_no_fetch(site: &Plain) -> anyhow::Result<()> {
-    let (former, next) = leader_and_other(site)?;
-    let direct =
-        &mut Wire::connect(site.active().bootstrap().split(',').next().context("no address")?.parse()?)?;
-    let replicas = ReassignablePartition::default().with_replicas(Some(vec![next.into(), former.into()]));
+/// Elects another leader and returns it. The one from the switch becomes a follower.
+fn elect(site: &Plain, index: i32) -> anyhow::Result<i32> {
+    let (former, next) = leader_and_other(site, index)?;
+    let direct = &mut Wire::connect(first_broker(site)?)?;
+    let replicas = ReassignablePartition::default()
+        .with_partition_index(index)
+        .with_replicas(Some(vec![next.into(), former.into()]));
     let topic = ReassignableTopic::default().with_name(name(TOPIC)).with_partitions(vec![replicas]);
     direct.call(0, &AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]))?;
     wait_for("new leader", PATIENCE, || {
         direct.call(2, &ElectLeadersRequest::default().with_topic_partitions(None))?;
-        Ok((leader_and_other(site)?.0 == next).then_some(()))
-    })?;
-    let (wire, mut errors) = (&mut connect(site, next)?, Vec::new());
+        let known = connect(site, next)?.call(12, &MetadataRequest::default().with_topics(None))?.topics;
+        let mut partitions =
+            known.iter().filter(|topic| topic.name == Some(name(TOPIC))).flat_map(|topic| &topic.partitions);
+        Ok(partitions.any(|one| (one.partition_index, one.leader_id.0) == (index, next)).then_some(next))
+    })
+}
+
+/// Writes with `acks=0` after an election. A producer would not repeat a write that the former leader refuses.
+pub(super) fn a_former_leader_gets_no_unacknowledged_write(site: &Plain) -> anyhow::Result<()> {
+    let (wire, direct) = (&mut connect(site, elect(site, 1)?)?, &mut Client::new(first_broker(site)?, ""));
+    let before = direct.offset(TOPIC, 1, LATEST)?;
+    wire.send(
+        9,
+        &topics::produce(TOPIC, 1, 0, topics::records(BatchBuilder::new(0), "unacknowledged", 1)?)?,
+    )?;
+    wait_for("record", PATIENCE, || Ok((direct.offset(TOPIC, 1, LATEST)? == before + 1).then_some(())))
+}
+
+/// Fetches after an election. As a follower, the former leader would answer a fetch without an epoch.
+pub(super) fn a_former_leader_gets_no_fetch(site: &Plain) -> anyhow::Result<()> {
+    let (wire, mut errors) = (&mut connect(site, elect(site, 0)?)?, Vec::new());
     wait_for("fetch at the new leader", PATIENCE, || {
         let fetched = wire.call(12, &fetch(TOPIC).with_max_wait_ms(0))?;
         let code =
@@ -151,6 +173,10 @@ pub(super) fn a_former_leader_gets_no_fetch(site: &Plain) -> anyhow::Result<()> 
     })?;
     ensure!(errors == [FENCED_LEADER_EPOCH], "the fetches have these errors: {errors:?}");
     Ok(())
+}
+
+fn first_broker(site: &Plain) -> anyhow::Result<SocketAddr> {
+    Ok(site.active().bootstrap().split(',').next().context("no address")?.parse()?)
 }
 
 fn connect(site: &Plain, id: i32) -> anyhow::Result<Wire> {

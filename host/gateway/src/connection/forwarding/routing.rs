@@ -17,6 +17,29 @@ use crate::parts::{self, Fenced, Partitioned};
 use crate::translation::logs::FENCED_EPOCH;
 
 impl<'a> Forwarder<'a> {
+    /// Forgets the leaders that have changed since the switch, before a write that nobody repeats is taken to one of them.
+    pub(super) async fn check_leaders(&mut self, era: &Era, request: &ProduceRequest) -> Result<(), Closed> {
+        if era.number == 0 || !era.is_recent() {
+            return Ok(());
+        }
+        let differs = |topic: &str, index, id| era.leader(topic, index).is_some_and(|leader| leader.id != id);
+        let pool = self.session.upstream(era).await.map_err(upstream)?;
+        let detoured = request.partitions().filter(|&(topic, index)| differs(topic, index, pool.home.id));
+        let due = pool.checks.take_due(detoured.map(|(topic, _)| topic));
+        if due.is_empty() {
+            return Ok(());
+        }
+        for topic in self.describe(era, due).await?.topics {
+            let name = topic.name.unwrap_or_default();
+            for partition in topic.partitions {
+                if differs(&name, partition.partition_index, partition.leader_id.0) {
+                    era.forget_leader(&name, partition.partition_index);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Keeps a write from overtaking those that its client has sent to the leaders of the old cluster.
     pub(super) async fn keep_order(
         &mut self,

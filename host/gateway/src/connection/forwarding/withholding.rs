@@ -7,7 +7,7 @@ use std::time::Duration;
 use verbatim_net::server::relay::{Closed, Frame};
 use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
-use verbatim_protocol::messages::{MetadataRequest, TopicName};
+use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::request::Decoded;
 use verbatim_protocol::shape::Limits;
@@ -120,7 +120,7 @@ impl<'a> Forwarder<'a> {
         Ok(explained.collect())
     }
 
-    /// Returns those of these topics that the cluster lacks. The client asks, because it may see more than the gateway's own user.
+    /// Returns those of these topics that the cluster lacks.
     async fn missing(
         &mut self,
         era: &Era,
@@ -130,18 +130,7 @@ impl<'a> Forwarder<'a> {
         if topics.is_empty() {
             return Ok(topics);
         }
-        let asked = topics
-            .into_iter()
-            .map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(name.into()))));
-        let asked = MetadataRequest::default()
-            .with_topics(Some(asked.collect()))
-            .with_allow_auto_topic_creation(false);
-        let frame = request::encode(METADATA_VERSION, 0, Some("verbatim-gateway"), &asked.into())
-            .map_err(Closed::because)?;
-        let broker = self.session.at_home(era).await.map_err(upstream)?;
-        let frame = broker.ask(frame.slice(LENGTH_BYTES..), Duration::ZERO).await.map_err(upstream)?;
-        let described = response::decode::<MetadataRequest>(METADATA_VERSION, frame, Limits::RESPONSE)
-            .map_err(Closed::because)?;
+        let described = self.describe(era, topics).await?;
         let mut missing = BTreeSet::new();
         for topic in described.topics {
             let name = topic.name.unwrap_or_default().to_string();
@@ -153,5 +142,25 @@ impl<'a> Forwarder<'a> {
             }
         }
         Ok(missing)
+    }
+
+    /// Asks for the metadata of these topics as the client, which may see more than the gateway's own user.
+    pub(super) async fn describe(
+        &mut self,
+        era: &Era,
+        topics: BTreeSet<String>,
+    ) -> Result<MetadataResponse, Closed> {
+        let asked = topics
+            .into_iter()
+            .map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(name.into()))));
+        let asked = MetadataRequest::default()
+            .with_topics(Some(asked.collect()))
+            .with_allow_auto_topic_creation(false);
+        let frame = request::encode(METADATA_VERSION, 0, Some("verbatim-gateway"), &asked.into())
+            .map_err(Closed::because)?;
+        let broker = self.session.at_home(era).await.map_err(upstream)?;
+        let frame = broker.ask(frame.slice(LENGTH_BYTES..), Duration::ZERO).await.map_err(upstream)?;
+        response::decode::<MetadataRequest>(METADATA_VERSION, frame, Limits::RESPONSE)
+            .map_err(Closed::because)
     }
 }

@@ -41,6 +41,9 @@ impl<'a> Forwarder<'a> {
         let Some((pass, rules)) = self.admit_write(&request, frame.version).await? else { return Ok(()) };
         let (era, split) = (Arc::clone(&pass.era), pass.split.clone());
         let mut sent = self.note_write(&frame, &request, pass);
+        if sent.has_acks_0 {
+            Box::pin(self.check_leaders(&era, &request)).await?;
+        }
         sent.detour = self.keep_order(&era, &head, &request).await?;
 
         let mut refused = match &split {
