@@ -84,11 +84,13 @@ impl<'a> Session<'a> {
     /// Gives up a broker of an earlier era, or one that has answered for another which is now there.
     async fn follow(&mut self, era: &Era) {
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        let own = || brokers.behind(role, self.entrance).filter(|_| !brokers.has_left(role, self.entrance));
         let may_differ = era.number > 0 || self.may_have_substitute;
-        let is_outdated = |(its, broker): &mut (u16, Broker)| {
-            *its != era.number || may_differ && own().is_some_and(|own| own.id != broker.id)
+        let is_replaced = |id| {
+            brokers.behind(role, self.entrance).is_some_and(|own| own.id != id)
+                && !brokers.has_left(role, self.entrance)
         };
+        let is_outdated =
+            |(its, broker): &mut (u16, Broker)| *its != era.number || may_differ && is_replaced(broker.id);
         if self.chosen.take_if(is_outdated).is_some()
             && let Some(old) = self.upstream.take()
         {
