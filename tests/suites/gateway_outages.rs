@@ -1,6 +1,7 @@
 //! The same applications use three brokers directly and through two gateways. Whatever works directly during an outage works through the
 //! gateways too, also while their own topic accepts no writes.
 
+mod lost_broker;
 mod members;
 mod outages;
 pub(crate) mod traffic;

@@ -5,7 +5,7 @@
 mod slots;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -57,6 +57,8 @@ struct State {
     nodes: BTreeMap<(Role, i32), Node>,
     /// The time at which each id was last named by a cluster, or first by the stored slots.
     seen: BTreeMap<i32, Instant>,
+    /// The brokers for which no other one may answer until they return.
+    irreplaceable: BTreeSet<(Role, i32)>,
     slots: Slots,
     /// The port of each slot that is open.
     ports: BTreeMap<u16, u16>,
@@ -107,6 +109,7 @@ impl Brokers {
         for Broker { id, address } in running {
             state.nodes.insert((role, id), Node { address, is_running: true, unlisted: None });
             state.seen.insert(id, Instant::now());
+            state.irreplaceable.remove(&(role, id));
         }
     }
 
@@ -204,7 +207,7 @@ impl Brokers {
         })
     }
 
-    /// Returns true if the broker of a port or a name is missing for so long that only a client which ignores the metadata asks for it.
+    /// Returns true if the broker of a port or a name is missing for so long that clients with fresh metadata no longer ask for it.
     pub(crate) fn has_left(&self, role: Role, entrance: Entrance) -> bool {
         let state = self.state();
         state.id_of(entrance).is_some_and(|id| match state.nodes.get(&(role, id)) {
@@ -212,6 +215,16 @@ impl Brokers {
             // It has left before this gateway started.
             None => state.seen.contains_key(&id),
         })
+    }
+
+    pub(crate) fn forbid_substitute(&self, role: Role, entrance: Entrance) {
+        let state = &mut *self.state();
+        state.irreplaceable.extend(state.id_of(entrance).map(|id| (role, id)));
+    }
+
+    pub(crate) fn allows_substitute(&self, role: Role, entrance: Entrance) -> bool {
+        let state = self.state();
+        state.id_of(entrance).is_some_and(|id| !state.irreplaceable.contains(&(role, id)))
     }
 
     /// Returns the ids that a cluster has never named, with the ports that clients are told.

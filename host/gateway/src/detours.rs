@@ -2,7 +2,7 @@
 //!
 //! A client that learns of the new leader sends its next write over another connection, on which it could overtake them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,9 +12,6 @@ use tokio::time::{Instant, timeout_at};
 
 /// The whole time for which one connection waits after a switch. The writes may be those of others with the same client id.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
-
-/// The time for which a connection trusts the leaders of a topic that it has checked.
-const TRUSTED: Duration = Duration::from_secs(1);
 
 /// Ends when it is dropped.
 pub(crate) type Detour = watch::Sender<()>;
@@ -63,20 +60,6 @@ impl Detours {
     }
 }
 
-/// The topics whose leaders a connection has checked for its detours, and when.
-#[derive(Default)]
-pub(crate) struct Checks(BTreeMap<String, Instant>);
-
-impl Checks {
-    /// Returns those of these topics that need a check, and counts them as checked.
-    pub(crate) fn take_due<'t>(&mut self, topics: impl Iterator<Item = &'t str>) -> BTreeSet<String> {
-        self.0.retain(|_, checked| checked.elapsed() < TRUSTED);
-        let due = BTreeSet::from_iter(topics.filter(|topic| !self.0.contains_key(*topic)).map(str::to_owned));
-        self.0.extend(due.iter().map(|topic| (topic.clone(), Instant::now())));
-        due
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -97,15 +80,5 @@ mod tests {
         let _stalled = detours.begin("shop", &[("orders", 0)]);
         detours.wait("shop", &[("orders", 0)], &mut patience).await;
         assert_eq!(patience, Duration::ZERO);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_check_holds_for_its_topic_and_not_for_ever() {
-        let mut checks = Checks::default();
-        let mut due = |topics: &[&str]| Vec::from_iter(checks.take_due(topics.iter().copied()));
-        assert_eq!(due(&["orders", "orders"]), ["orders"]);
-        assert_eq!(due(&["orders", "bills"]), ["bills"]);
-        tokio::time::sleep(TRUSTED).await;
-        assert_eq!(due(&["orders"]), ["orders"]);
     }
 }

@@ -22,6 +22,8 @@ mod detours;
 mod ends;
 mod field;
 mod follower;
+mod franz_go;
+mod leaders;
 mod logins;
 mod misplaced;
 mod monitor;

@@ -125,12 +125,12 @@ pub(crate) fn offer(mut response: ApiVersionsResponse, asked: i16) -> (i16, ApiV
     (0, refusal.with_error_code(ErrorCode::UnsupportedVersion.number()))
 }
 
-/// Works like [`offer`] while the broker does not respond. Clients before version 3 may ignore an error, so they get no response.
-pub(crate) fn outage(asked: i16) -> Option<(i16, ApiVersionsResponse)> {
+/// Works like [`offer`] while the broker does not respond.
+pub(crate) fn outage(asked: i16) -> (i16, ApiVersionsResponse) {
     let own = ApiVersion::default().with_api_key(ApiKey::ApiVersions.number()).with_max_version(i16::MAX);
     // With group.protocol=consumer, franz-go keeps its partitions only after an error of a coordinator.
     let failed = ApiVersionsResponse::default().with_error_code(ErrorCode::CoordinatorNotAvailable.number());
-    (asked >= 3).then(|| offer(failed.with_api_keys(vec![own]), asked))
+    offer(failed.with_api_keys(vec![own]), asked)
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn an_outage_is_reported_in_a_version_that_both_sides_know() {
-        let reported = |asked| outage(asked).map(|(version, response)| (version, response.error_code));
-        assert_eq!([2, 3, 99].map(reported), [None, Some((3, 15)), Some((0, 35))]);
+        let reported = [3, 99].map(outage).map(|(version, response)| (version, response.error_code));
+        assert_eq!(reported, [(3, 15), (0, 35)]);
     }
 }

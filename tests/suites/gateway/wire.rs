@@ -8,7 +8,8 @@ use std::net::{SocketAddr, TcpStream};
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{
-    FetchRequest, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, TopicName,
+    ApiVersionsRequest, FetchRequest, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
+    TopicName,
 };
 use verbatim_protocol::protocol::{Decodable, Encodable, HeaderVersion as _, Request};
 use verbatim_tests::exact::batch;
@@ -90,6 +91,12 @@ pub(crate) fn decoded<T: Decodable>(version: i16, mut body: Bytes) -> anyhow::Re
 
 pub(crate) fn name(topic: &str) -> TopicName {
     TopicName(topic.to_owned().into())
+}
+
+pub(crate) fn greeting(software: &'static str, release: &'static str) -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(software.into())
+        .with_client_software_version(release.into())
 }
 
 /// Returns a request with one value for each of the first partitions of a topic.

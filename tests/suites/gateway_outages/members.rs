@@ -1,6 +1,7 @@
 //! Group members of franz-go with its defaults. It keeps a coordinator until a connection is refused, which a gateway's port never does.
 
-use crate::gateway::wire::{Wire, name, produce};
+use super::lost_broker::create;
+use crate::gateway::wire::{Wire, produce};
 use crate::gateway_differential::client::{Client, To};
 use crate::gateway_differential::topics::produced;
 use crate::gateway_faults::application::{ACKNOWLEDGED, Application};
@@ -8,8 +9,7 @@ use crate::gateway_faults::load::start;
 use crate::gateway_faults::site::eventually;
 use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
-use verbatim_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use verbatim_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest};
+use verbatim_protocol::messages::FindCoordinatorRequest;
 use verbatim_tests::{BesideLog as _, tools};
 
 /// Broker 1 leads it, so no failed fetch makes a member ask for new metadata.
@@ -28,13 +28,7 @@ impl Members {
         coordinator: i32,
         addresses: &[(&'static str, SocketAddr)],
     ) -> anyhow::Result<Self> {
-        let replicas =
-            CreatableReplicaAssignment::default().with_broker_ids([1, 2, 3].map(Into::into).into());
-        let topic = CreatableTopic::default().with_name(name(TOPIC)).with_assignments(vec![replicas]);
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic.with_num_partitions(-1).with_replication_factor(-1)]);
-        let response = Wire::connect(first)?.call(7, &request)?;
-        ensure!(response.topics.iter().all(|one| one.error_code == 0), "{response:?}");
+        create(first, TOPIC, &[&[1, 2, 3]])?;
         let mut members = Vec::new();
         for &(way, address) in addresses {
             for protocol in ["classic", "consumer"] {

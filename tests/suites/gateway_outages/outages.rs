@@ -2,7 +2,7 @@
 
 use super::members::Members;
 use super::traffic::Traffic;
-use super::{DIRECT, FORWARDED, Site};
+use super::{DIRECT, FORWARDED, Site, lost_broker};
 use crate::gateway::wire::{Wire, fetch, name};
 use crate::gateway_differential::client::{Client, To};
 use crate::gateway_differential::topics::{produce, produced};
@@ -52,10 +52,15 @@ fn rolling_restart(site: &mut Site<'_>) -> anyhow::Result<()> {
 fn one_broker_lost(site: &mut Site<'_>) -> anyhow::Result<()> {
     let ways = [(DIRECT, site.first()?), (FORWARDED, site.balancer.address)];
     let mut members = Members::start(site.first()?, 3, &ways)?;
+    lost_broker::create(site.first()?, lost_broker::UNREPLICATED, &[&[3]])?;
     members.commit("before")?;
     site.kafka.kill(3)?;
+    let (first, ports) = (site.first()?, site.gateways.each_ref().map(|one| port_after(one.address(), 3)));
+    ports.into_iter().try_for_each(lost_broker::gives_no_false_versions)?;
     site.wait_for_replicas(2)?;
-    members.commit("after")
+    members.commit("after")?;
+    ports.into_iter().try_for_each(|port| lost_broker::has_a_harmless_substitute(port, first))?;
+    ports.into_iter().try_for_each(lost_broker::has_no_substitute_after_a_lost_write)
 }
 
 fn two_brokers_down(site: &mut Site<'_>) -> anyhow::Result<()> {
@@ -166,7 +171,8 @@ impl Site<'_> {
         eventually("in-sync replicas", || {
             let topics =
                 Wire::connect(self.first()?)?.call(12, &MetadataRequest::default().with_topics(None))?.topics;
-            let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            let mut partitions =
+                topics.iter().flat_map(|topic| &topic.partitions).filter(|one| one.replica_nodes.len() > 1);
             ensure!(!topics.is_empty() && partitions.all(|one| one.isr_nodes.len() == in_sync), "{topics:?}");
             Ok(())
         })

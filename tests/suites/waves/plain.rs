@@ -2,7 +2,7 @@
 
 use super::mirror::Mirror;
 use super::{call_as, each};
-use crate::gateway::wire::{Wire, name};
+use crate::gateway::wire::{Wire, greeting, name};
 use anyhow::{Context as _, ensure};
 use std::process::Command;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use verbatim_tests::run::Output;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, bench, programs, wait_for, workspace};
 
+const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const POLICY_VIOLATION: i16 = 44;
 const RECORD: &[u8] = b"{\"id\":\"a\"}\n";
 
@@ -77,6 +78,11 @@ impl Test {
         );
         (1..=2).try_for_each(|id| new.kill(id))?;
         self.write("post", "letters", RECORD)?.success()?;
+        // The old cluster's broker with the same id must not hide the outage from a moved application.
+        wait_for("report of the outage", PATIENCE, || {
+            let response = call_as(&self.site.gateway, "clerk", 3, &greeting("kgo", "v1.22.3"))?;
+            Ok((response.error_code == COORDINATOR_NOT_AVAILABLE).then_some(()))
+        })?;
         let mut command = Command::new(programs::verbatim()?);
         command.args(line.split(' '));
         let ended = Migrating::start(command)?.end(0)?;

@@ -36,6 +36,8 @@ use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
 
 const CLIENT_ID_CHARS_MAX: usize = 128;
+/// ListGroups, AlterReplicaLogDirs, DescribeLogDirs and ListTransactions. They name no broker, so a substitute would answer for itself.
+const ABOUT_ONE_BROKER: [i16; 4] = [16, 34, 35, 66];
 
 pub(super) enum End {
     /// With the reason for which it gets no more responses, unless it has closed the connection.
@@ -194,6 +196,9 @@ impl<'a> Forwarder<'a> {
     }
 
     async fn pass_on(&mut self, frame: &mut Frame<'a>, mut sent: Forwarded<'a>) -> Result<(), Closed> {
+        if ABOUT_ONE_BROKER.contains(&frame.key) && self.session.has_lost_its_broker(&sent.era) {
+            return Err(Closed::because("its broker has left the cluster"));
+        }
         sent.withheld = self.withhold(&sent, frame).await?;
         match self.reroute(&sent.era, frame).await? {
             Some(parts) => self.send_parts(parts, sent).await,

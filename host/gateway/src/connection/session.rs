@@ -27,8 +27,10 @@ pub(super) struct Session<'a> {
     pub(super) greeting: Option<Bytes>,
     /// The era and the broker whose versions the client knows, or that it is connected to.
     chosen: Option<(u16, Broker)>,
-    /// True once the broker of its port has left the cluster, so that another one may answer for it.
-    may_have_substitute: bool,
+    /// False if the client learns from a failed ApiVersions that its broker is lost, as it would from a refused connection.
+    pub(super) needs_substitute: bool,
+    /// True once another broker has answered for that of its port.
+    pub(super) has_had_substitute: bool,
     pub(super) upstream: Option<Pool<'a>>,
 }
 
@@ -41,7 +43,8 @@ impl<'a> Session<'a> {
             client: Arc::new(client),
             greeting: None,
             chosen: None,
-            may_have_substitute: false,
+            needs_substitute: true,
+            has_had_substitute: false,
             upstream: None,
         }
     }
@@ -84,7 +87,7 @@ impl<'a> Session<'a> {
     /// Gives up a broker of an earlier era, or one that has answered for another which is now there.
     async fn follow(&mut self, era: &Era) {
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        let may_differ = era.number > 0 || self.may_have_substitute;
+        let may_differ = era.number > 0 || self.has_had_substitute;
         let is_replaced = |id| {
             brokers.behind(role, self.entrance).is_some_and(|own| own.id != id)
                 && !brokers.has_left(role, self.entrance)
@@ -104,16 +107,29 @@ impl<'a> Session<'a> {
             return vec![chosen.clone()];
         }
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        match brokers.behind(role, self.entrance) {
-            // Any broker can tell a client that the id of the other cluster has gone.
-            None if self.entrance == Entrance::Bootstrap || era.number > 0 => brokers.in_turn(role),
-            // franz-go keeps its coordinator until the connection is refused, or a broker answers NOT_COORDINATOR.
-            own if brokers.has_left(role, self.entrance) => {
-                self.may_have_substitute = true;
-                own.into_iter().chain(brokers.in_turn(role)).collect()
-            }
-            own => Vec::from_iter(own),
+        let own = brokers.behind(role, self.entrance);
+        // Any broker can tell a client that the id of the other cluster has gone, or that it is not the coordinator.
+        let takes_any = own.is_none() && (self.entrance == Entrance::Bootstrap || era.number > 0)
+            || self.needs_substitute
+                && self.has_lost_its_broker(era)
+                && brokers.allows_substitute(role, self.entrance);
+        if !takes_any {
+            return Vec::from_iter(own);
         }
+        self.has_had_substitute |= self.entrance != Entrance::Bootstrap;
+        brokers.in_turn(role).into_iter().chain(own).collect()
+    }
+
+    /// Lets later connections to its port fail. Only that makes franz-go keep its writes for a partition without a leader.
+    pub(super) fn end_substitution(&self, era: &Era) {
+        self.shared.brokers.forbid_substitute(self.shared.side(era).role, self.entrance);
+    }
+
+    /// Returns true if the broker of its port has left this cluster, rather than belonging to the other one.
+    pub(super) fn has_lost_its_broker(&self, era: &Era) -> bool {
+        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        brokers.has_left(role, self.entrance)
+            && (era.number == 0 || brokers.behind(role, self.entrance).is_some())
     }
 
     async fn connect_or_report(&mut self, era: &Era) -> Result<(), ClientError> {

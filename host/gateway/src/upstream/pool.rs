@@ -12,6 +12,7 @@ use verbatim_switch::KeyType;
 use super::expected::{Expected, Queue};
 use super::{Upstream, closed};
 use crate::detours;
+use crate::leaders::Leaders;
 
 /// The time after which one of several connections is closed. Its broker would do so later, and thus end all of them.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -25,7 +26,7 @@ pub(crate) struct Pool<'a> {
     pub(crate) home: Broker,
     /// The time that its writes may still wait for detours.
     pub(crate) patience: Duration,
-    pub(crate) checks: detours::Checks,
+    pub(crate) leaders: Leaders,
     security: Security,
     greeting: Option<Bytes>,
     queue: Queue<'a>,
@@ -36,8 +37,8 @@ pub(crate) struct Pool<'a> {
 
 impl<'a> Pool<'a> {
     pub(crate) fn new(home: Broker, security: Security, greeting: Option<Bytes>, queue: Queue<'a>) -> Self {
-        let (checks, open, coordinators) = Default::default();
-        Self { home, patience: detours::PATIENCE, checks, security, greeting, queue, open, coordinators }
+        let (leaders, open, coordinators) = Default::default();
+        Self { home, patience: detours::PATIENCE, leaders, security, greeting, queue, open, coordinators }
     }
 
     pub(crate) fn set_security(&mut self, security: Security) {

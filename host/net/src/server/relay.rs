@@ -208,6 +208,10 @@ impl<'a, R: Relay> Requests<'a, R> {
         Identity { principal: self.frames.login.principal().clone(), presented: None }
     }
 
+    pub fn awaits_login(&self) -> bool {
+        !self.frames.login.is_complete()
+    }
+
     /// Waits for the next request. Each needs one call of [`Responses::done`].
     pub async fn next(&mut self) -> Result<Received<'a>, Closed> {
         let Some(Taken { frame: bytes, held }) = self.frames.next(self.link).await? else {

@@ -150,15 +150,19 @@ fn elect(site: &Plain, index: i32) -> anyhow::Result<i32> {
     })
 }
 
-/// Writes with `acks=0` after an election. A producer would not repeat a write that the former leader refuses.
+/// Writes with `acks=0` after elections. A producer would not repeat a write that the former leader refuses.
 pub(super) fn a_former_leader_gets_no_unacknowledged_write(site: &Plain) -> anyhow::Result<()> {
-    let (wire, direct) = (&mut connect(site, elect(site, 1)?)?, &mut Client::new(first_broker(site)?, ""));
-    let before = direct.offset(TOPIC, 1, LATEST)?;
-    wire.send(
-        9,
-        &topics::produce(TOPIC, 1, 0, topics::records(BatchBuilder::new(0), "unacknowledged", 1)?)?,
-    )?;
-    wait_for("record", PATIENCE, || Ok((direct.offset(TOPIC, 1, LATEST)? == before + 1).then_some(())))
+    // The gateway already knows that the first partition has lost its leader, but nothing has told it about the second.
+    for (partition, broker) in [(0, leader_and_other(site, 0)?.1), (1, elect(site, 1)?)] {
+        let (wire, direct) = (&mut connect(site, broker)?, &mut Client::new(first_broker(site)?, ""));
+        let before = direct.offset(TOPIC, partition, LATEST)?;
+        let batch = topics::records(BatchBuilder::new(0), "unacknowledged", 1)?;
+        wire.send(9, &topics::produce(TOPIC, partition, 0, batch)?)?;
+        wait_for("record", PATIENCE, || {
+            Ok((direct.offset(TOPIC, partition, LATEST)? == before + 1).then_some(()))
+        })?;
+    }
+    Ok(())
 }
 
 /// Fetches after an election. As a follower, the former leader would answer a fetch without an epoch.

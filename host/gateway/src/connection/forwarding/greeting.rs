@@ -6,6 +6,7 @@ use verbatim_protocol::response;
 use verbatim_switch::Client;
 
 use super::{Forwarder, upstream};
+use crate::franz_go::Release;
 use crate::translation::offers;
 use crate::versions;
 
@@ -13,16 +14,22 @@ impl<'a> Forwarder<'a> {
     pub(super) async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
         let (shared, eras) = (self.shared, self.shared.switch.gate.eras());
         let mut era = eras.of(&self.client(&frame.bytes).application()).unwrap_or(&eras.rest);
+        let franz_go = Release::of(&frame.bytes);
+        self.session.needs_substitute = franz_go.is_some();
         let mut known = self.session.versions(era).await;
         // Before its login, a client may belong to either cluster.
         if known.is_err()
+            && self.requests.awaits_login()
             && let Some(other) = eras.all().find(|other| shared.side(other).role != shared.side(era).role)
         {
             (era, known) = (other, self.session.versions(other).await);
         }
         let mut known = match known {
             Ok(known) => known,
-            Err(reason) => return self.report_outage(&frame, reason).await,
+            Err(reason) if franz_go.is_some_and(|release| release.reads_errors()) => {
+                return self.report_outage(&frame, reason).await;
+            }
+            Err(reason) => return Err(reason),
         };
         if shared.translates() {
             offers::restrict(
@@ -43,7 +50,7 @@ impl<'a> Forwarder<'a> {
 
     /// Closes the connection after a retriable error. franz-go would take an end without any response for a lack of TLS, and give up.
     async fn report_outage(&mut self, frame: &Frame<'a>, reason: Closed) -> Result<(), Closed> {
-        let Some((version, response)) = versions::outage(frame.version) else { return Err(reason) };
+        let (version, response) = versions::outage(frame.version);
         let response = response::encode(version, frame.correlation_id, &response.into());
         self.respond(response.map_err(Closed::because)?).await?;
         // Otherwise, the client asks again in a version that it has just learned.

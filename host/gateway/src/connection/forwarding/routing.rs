@@ -13,31 +13,33 @@ use verbatim_switch::Era;
 
 use super::{Forwarder, upstream};
 use crate::detours::Detour;
+use crate::leaders::Leaders;
 use crate::parts::{self, Fenced, Partitioned};
 use crate::translation::logs::FENCED_EPOCH;
 
 impl<'a> Forwarder<'a> {
-    /// Forgets the leaders that have changed since the switch, before a write that nobody repeats is taken to one of them.
-    pub(super) async fn check_leaders(&mut self, era: &Era, request: &ProduceRequest) -> Result<(), Closed> {
-        if era.number == 0 || !era.is_recent() {
-            return Ok(());
+    /// Looks up the leaders for a write that nobody repeats, if the gateway may be the reason why it has come to the wrong broker.
+    pub(super) async fn look_up_leaders(
+        &mut self,
+        era: &Era,
+        request: &ProduceRequest,
+    ) -> Result<Leaders, Closed> {
+        let home = self.session.upstream(era).await.map_err(upstream)?.home.id;
+        let is_in_doubt = |(topic, index)| era.leader(topic, index).is_none_or(|leader| leader.id != home);
+        let may_have_moved = era.number > 0 && era.is_recent() && request.partitions().any(is_in_doubt);
+        if !may_have_moved && !self.session.has_had_substitute {
+            return Ok(Leaders::default());
         }
-        let differs = |topic: &str, index, id| era.leader(topic, index).is_some_and(|leader| leader.id != id);
-        let pool = self.session.upstream(era).await.map_err(upstream)?;
-        let detoured = request.partitions().filter(|&(topic, index)| differs(topic, index, pool.home.id));
-        let due = pool.checks.take_due(detoured.map(|(topic, _)| topic));
-        if due.is_empty() {
-            return Ok(());
+        let mut leaders = std::mem::take(&mut self.session.upstream(era).await.map_err(upstream)?.leaders);
+        let due = leaders.take_due(request.partitions().map(|(topic, _)| topic));
+        if !due.is_empty() {
+            leaders.learn(self.describe(era, due).await?);
         }
-        for topic in self.describe(era, due).await?.topics {
-            let name = topic.name.unwrap_or_default();
-            for partition in topic.partitions {
-                if differs(&name, partition.partition_index, partition.leader_id.0) {
-                    era.forget_leader(&name, partition.partition_index);
-                }
-            }
+        self.session.upstream(era).await.map_err(upstream)?.leaders = leaders.clone();
+        if request.partitions().any(|(topic, index)| leaders.of(topic, index).is_some_and(|id| id < 0)) {
+            self.session.end_substitution(era);
         }
-        Ok(())
+        Ok(leaders)
     }
 
     /// Keeps a write from overtaking those that its client has sent to the leaders of the old cluster.
@@ -65,12 +67,15 @@ impl<'a> Forwarder<'a> {
         &mut self,
         era: &Era,
         request: R,
+        looked_up: &Leaders,
     ) -> Result<BTreeMap<i32, R>, Closed> {
         let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
         let (home, mut reached) = (pool.home.id, BTreeSet::new());
-        let leader = |topic: &str, index| Some(era.leader(topic, index)?.id).filter(|id| *id != home);
-        let leaders =
-            era.is_recent().then(|| request.partitions().filter_map(|(topic, index)| leader(topic, index)));
+        let leader = |topic: &str, index| {
+            looked_up.of(topic, index).or_else(|| Some(era.leader(topic, index)?.id)).filter(|id| *id != home)
+        };
+        let leaders = (era.is_recent() || !looked_up.is_empty())
+            .then(|| request.partitions().filter_map(|(topic, index)| leader(topic, index)));
         for id in BTreeSet::from_iter(leaders.into_iter().flatten()) {
             match shared.brokers.running(shared.side(era).role, id) {
                 Some(broker) if pool.to(&broker).await.is_ok() => _ = reached.insert(id),
@@ -102,7 +107,7 @@ impl<'a> Forwarder<'a> {
         match self.requests.decode(frame).await {
             Ok(Decoded { head, request: Request::Fetch(request) }) => {
                 let mut parts = match parts::is_for_leaders(&request) {
-                    true => self.by_leader(era, request).await?,
+                    true => self.by_leader(era, request, &Leaders::default()).await?,
                     false => [(home, request)].into(),
                 };
                 if parts.keys().ne([&home]) {
@@ -111,7 +116,7 @@ impl<'a> Forwarder<'a> {
                 encoded(era, &head, home, parts)
             }
             Ok(Decoded { head, request: Request::ListOffsets(request) }) => {
-                encoded(era, &head, home, self.by_leader(era, request).await?)
+                encoded(era, &head, home, self.by_leader(era, request, &Leaders::default()).await?)
             }
             _ => Ok(None),
         }

@@ -19,6 +19,7 @@ use verbatim_switch::{Effect, Era, Pass};
 
 use super::{Forwarder, admit, forwarded, upstream};
 use crate::ends::BatchLengths;
+use crate::leaders::Leaders;
 use crate::produce::{self, Judged, Refused};
 use crate::rules::Rules;
 use crate::translation::producers;
@@ -41,10 +42,11 @@ impl<'a> Forwarder<'a> {
         let Some((pass, rules)) = self.admit_write(&request, frame.version).await? else { return Ok(()) };
         let (era, split) = (Arc::clone(&pass.era), pass.split.clone());
         let mut sent = self.note_write(&frame, &request, pass);
-        if sent.has_acks_0 {
-            Box::pin(self.check_leaders(&era, &request)).await?;
-        }
         sent.detour = self.keep_order(&era, &head, &request).await?;
+        let leaders = match sent.has_acks_0 {
+            true => Box::pin(self.look_up_leaders(&era, &request)).await?,
+            false => Leaders::default(),
+        };
 
         let mut refused = match &split {
             Some(split) => Box::pin(self.refuse_foreign_writes(split, &mut request)).await?,
@@ -54,7 +56,7 @@ impl<'a> Forwarder<'a> {
         let judged = produce::judge(self.shared, &era, rules, request, frame.version, refused).await;
         let mut judged = judged.map_err(Closed::because)?;
         self.unforwarded.withhold(&mut judged);
-        self.send_write(frame, &head, judged, sent).await
+        self.send_write(frame, &head, judged, &leaders, sent).await
     }
 
     /// Returns what the response needs to know about the request as the client has sent it.
@@ -86,6 +88,7 @@ impl<'a> Forwarder<'a> {
         frame: Frame<'a>,
         head: &RequestHead,
         judged: Judged,
+        looked_up: &Leaders,
         mut sent: Forwarded<'a>,
     ) -> Result<(), Closed> {
         let (era, is_changed) = (Arc::clone(&sent.era), judged.is_changed());
@@ -94,7 +97,7 @@ impl<'a> Forwarder<'a> {
         if sent.has_acks_0 && self.shared.translates() {
             // A cut-over must know that the broker has the records.
             request.acks = LEADER_ACK;
-        } else if !is_changed && era.number == 0 {
+        } else if !is_changed && era.number == 0 && looked_up.is_empty() {
             return self.send(framed(frame.bytes), sent).await;
         }
         if sent.has_acks_0 && request.topic_data.is_empty() {
@@ -106,7 +109,7 @@ impl<'a> Forwarder<'a> {
                 Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), part)?,
             ))
         };
-        let parts = self.by_leader(&era, request).await?.into_iter().map(encode);
+        let parts = self.by_leader(&era, request, looked_up).await?.into_iter().map(encode);
         let parts = parts.collect::<Result<_, EncodeError>>().map_err(Closed::because)?;
         if !refused.is_empty() && !sent.has_acks_0 {
             sent.refused = Some((refused, frame.reserved));
