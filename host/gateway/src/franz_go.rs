@@ -36,8 +36,8 @@ mod tests {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(name.into())
             .with_client_software_version(release.into());
-        let frame = request::encode(version, 1, Some("shop"), &request.into()).unwrap();
-        Release::of(&frame[LENGTH_BYTES..]).map(|release| release.reads_errors())
+        let frame = request::encode(version, 1, Some("shop"), &request.into()).ok()?;
+        Release::of(frame.get(LENGTH_BYTES..)?).map(|release| release.reads_errors())
     }
 
     #[test]
