@@ -69,6 +69,11 @@ async fn look_at(shared: &Shared, side: &Side) -> anyhow::Result<()> {
 
 pub(crate) async fn keep_looking(shared: Arc<Shared>) {
     while let Some(other) = shared.other_side(&shared.switch.gate.era()) {
+        // The cluster in use may have been down at the start, and its versions are needed as soon as the clients have left it.
+        let active = shared.active();
+        if !active.versions.has_last() {
+            _ = active.versions.ask_any(&active.cluster).await;
+        }
         let looked = async {
             look_at(&shared, other).await?;
             shared

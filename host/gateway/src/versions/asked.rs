@@ -35,6 +35,10 @@ impl Asked {
         last
     }
 
+    pub(crate) fn has_last(&self) -> bool {
+        self.any.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
     pub(crate) fn was_missed(&self) -> bool {
         self.was_missed.load(Ordering::Relaxed)
     }
