@@ -72,7 +72,7 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
         // The cluster in use may have been down at the start, and its versions are needed as soon as the clients have left it.
         let active = shared.active();
         if !active.versions.has_last() {
-            _ = active.versions.ask_any(&active.cluster).await;
+            _ = timeout(SILENCE_MAX, active.versions.ask_any(&active.cluster)).await;
         }
         let looked = async {
             look_at(&shared, other).await?;
