@@ -2,6 +2,7 @@
 //!
 //! The parts of a test share these brokers. Most run at the same time, so that their mirrors also share a consumer group.
 
+mod absent;
 mod changes;
 mod compare;
 mod existing;
@@ -11,7 +12,7 @@ mod logs;
 mod mirror;
 mod sharing;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use compare::Consumers;
 use std::thread;
 use std::time::Duration;
@@ -43,7 +44,7 @@ const TARGET: &[&str] = &[
 fn records_keep_their_offsets_in_the_newest_kafka() -> anyhow::Result<()> {
     if !soak() {
         not_run(
-            "the largest logs, users with fewer permissions, changes at the source, shared jobs and most kinds of faults, which `make soak` covers",
+            "the largest logs, users with fewer permissions, changes at the source, shared jobs, an absent broker and most kinds of faults, which `make soak` covers",
         );
     }
     run(&[], if soak() { 200 } else { SHORT_FAULTS })
@@ -73,8 +74,13 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
         ("source", Box::new(|| from_kafka(&scene, seeds[1]))),
         ("sharing", Box::new(|| sharing::mirrors_share_a_job(&scene, seeds[2]))),
     ]);
+    let cleaned =
+        together(vec![("absent", Box::new(|| absent::a_late_replica_loses_its_fillers(&mut scene)))]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);
-    copied.and(survived)
+    let failures = [copied, cleaned, survived].into_iter().filter_map(Result::err);
+    let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
+    ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
+    Ok(())
 }
 
 /// Runs the parts whose source is Apache Kafka.

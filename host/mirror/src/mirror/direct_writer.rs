@@ -76,8 +76,10 @@ struct CleanerProgress {
     /// A filler that the cleaner has kept, and true until another segment has begun because of it.
     kept: Option<i64>,
     is_kept_new: bool,
-    /// True while the next segment waits for a replica that is not in sync.
+    /// True while fillers or the next segment wait for a replica that is not in sync.
     lacks_replica: bool,
+    /// True once all replicas have had a batch of the segment that gets the fillers.
+    is_segment_replicated: bool,
 }
 
 /// The reason why a session ends.

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::SessionEnd;
 use super::rebatch::Step;
+use super::replicas::Replica;
 use super::writer::{Writer, now};
 use crate::direct::held::ROLLING;
 use crate::direct::records::Fillers;
@@ -21,6 +22,8 @@ const SPREADING: Duration = Duration::from_millis(1_500);
 const REPLICA_MAX: Duration = Duration::from_secs(45);
 /// The time after which a partition that began a segment counts as stopped.
 const ABANDONED: Duration = Duration::from_secs(100);
+/// The time within which a follower learns the high watermark.
+const FOLLOWING: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Writer<'_> {
@@ -57,9 +60,27 @@ impl Writer<'_> {
         self.at.segment_ms
     }
 
-    /// Returns true if all replicas are in sync. Otherwise the copy waits.
+    /// Returns true if fillers may follow. Otherwise the copy waits until all replicas have the beginning of their segment.
+    ///
+    /// Before Kafka 4, the latest record of a replica's first fetch dates the segment, and the source may have no later one.
+    pub(super) async fn may_write_fillers(&mut self) -> Result<bool, SessionEnd> {
+        if self.at.end > self.start && !self.carry_over.cleaning.is_segment_replicated {
+            self.carry_over.cleaning.is_segment_replicated = self.check_replicas().await?;
+            return Ok(self.carry_over.cleaning.is_segment_replicated);
+        }
+        Ok(true)
+    }
+
+    /// Returns true if all replicas have the whole copy. Otherwise the copy waits.
     pub(super) async fn check_replicas(&mut self) -> Result<bool, SessionEnd> {
-        let absent = self.replicas().await?.into_iter().find(|one| !one.is_in_sync).map(|one| one.node);
+        let (last, deadline, mut absent) = (self.at.end.saturating_sub(1), Instant::now() + FOLLOWING, None);
+        for Replica { node, is_in_sync } in self.replicas().await? {
+            // The metadata may not yet know of the failure that has delayed the last write.
+            if !is_in_sync || (last >= self.start && !self.wait_for_batch(node, last, deadline).await?) {
+                absent = Some(node);
+                break;
+            }
+        }
         self.carry_over.cleaning.lacks_replica = absent.is_some();
         if let Some(node) = absent {
             self.show_waiting(format!(
@@ -98,13 +119,9 @@ impl Writer<'_> {
             self.carry_over.roll_seen = Some(Instant::now());
             return self.enter(Some(Fillers::Writing)).await;
         };
-        let begun = Instant::now();
+        let deadline = Instant::now() + REPLICA_MAX;
         for replica in self.replicas().await? {
-            while begun.elapsed() < REPLICA_MAX
-                && self.batch_at(replica.node, offset.max(self.start)).await?.is_none()
-            {
-                self.pause().await?;
-            }
+            self.wait_for_batch(replica.node, offset.max(self.start), deadline).await?;
         }
         self.at.segment_ms = Some(timestamp);
         self.carry_over.roll_seen = Some(Instant::now());
@@ -148,6 +165,17 @@ impl Writer<'_> {
             }
             self.pause().await?;
         }
+    }
+
+    /// Returns true once a replica has a batch from this offset on, or false after the deadline.
+    async fn wait_for_batch(&self, node: i32, offset: i64, deadline: Instant) -> Result<bool, SessionEnd> {
+        while self.batch_at(node, offset).await?.is_none() {
+            if Instant::now() >= deadline {
+                return Ok(false);
+            }
+            self.pause().await?;
+        }
+        Ok(true)
     }
 
     async fn pause(&self) -> Result<(), SessionEnd> {

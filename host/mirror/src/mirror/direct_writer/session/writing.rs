@@ -51,6 +51,9 @@ impl Session<'_> {
                 return Err(SessionEnd::Again);
             } else if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
                 writer.enter(Some(Fillers::Writing)).await?;
+                if !Box::pin(writer.may_write_fillers()).await? {
+                    return Err(SessionEnd::Again);
+                }
             }
             if is_compacted {
                 writer.wait_for_rolls().await?;
