@@ -1,6 +1,7 @@
 //! Decides whether the copies are near enough to their source. On a busy cluster, they are never all at its ends.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -71,7 +72,8 @@ impl Backlog {
             let partition = place(one);
             let end = source.get(&partition).map(|end| end.stable);
             let trail = self.partitions.entry(partition).or_default();
-            time = time.max(end.map(|end| trail.follow(now, end, one.end)).unwrap_or_default());
+            time = time
+                .max(end.map(|end| trail.follow(now, one.source_start..end, one.end)).unwrap_or_default());
             match end.filter(|_| matches!(one.state, State::Mirroring | State::CaughtUp)) {
                 Some(_) if trail.is_near => continue,
                 Some(end) => {
@@ -106,8 +108,10 @@ impl Backlog {
 }
 
 impl Trail {
-    /// Takes note of the ends of both sides, and returns the lag.
-    fn follow(&mut self, now: Instant, source: i64, copy: i64) -> Duration {
+    /// Takes note of the source's offsets and the copy's end, and returns the lag.
+    fn follow(&mut self, now: Instant, Range { start, end: source }: Range<i64>, copy: i64) -> Duration {
+        // The end first jumps to the log start offset, or past the records that an existing topic has. That shows no speed.
+        self.mark = self.mark.filter(|mark| mark.copy > start);
         self.has_reached |= source <= copy;
         while self.ahead.pop_front_if(|(end, _)| source.min(*end) <= copy).is_some() {
             self.has_reached = true;
@@ -145,11 +149,16 @@ mod tests {
 
     /// Returns the first and the last second in which a copy is near a source that gets 100 records in each.
     fn near(copy: fn(i64) -> i64) -> (Option<i64>, Option<i64>) {
+        near_from(0, copy)
+    }
+
+    /// Does the same for a source with this log start offset.
+    fn near_from(start: i64, copy: fn(i64) -> i64) -> (Option<i64>, Option<i64>) {
         let (zero, mut trail) = (Instant::now(), Trail::default());
         let near = Vec::from_iter((0..200_i64).filter(|second| {
             trail.follow(
                 zero + Duration::from_secs(second.unsigned_abs()),
-                10_000 + 100 * second,
+                start..10_000 + 100 * second,
                 copy(*second),
             );
             trail.is_near
@@ -168,5 +177,13 @@ mod tests {
             near(|second| (200 * second).min(9_900 + 100 * second)),
             (Some(85..=110), Some(199))
         ));
+    }
+
+    #[test]
+    fn a_first_jump_does_not_hide_that_a_copy_is_too_slow() {
+        for start in [0, 9_500] {
+            let (first, _) = near_from(start, |second| if second == 0 { 0 } else { 9_500 + 50 * second });
+            assert_eq!(first, Some(2));
+        }
     }
 }
