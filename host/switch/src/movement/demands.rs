@@ -64,10 +64,21 @@ impl Situation {
         let read = &(&reads.map(|one| one.name.clone()).collect::<BTreeSet<_>>() & &self.existing) - &topics;
         let (copies, problem) = match movement.kept {
             None => (&read - &staying, self.early(movement, &local, &topics)),
-            Some(kept) => (&others & &topics, self.tied(movement, kept, &local, [&topics, &staying])),
+            Some(kept) => (
+                // After the return, its topics are no longer at the source.
+                if movement.is_done { self.used_away(&movement.topics) } else { &others & &topics },
+                self.tied(movement, kept, &local, [&topics, &staying]),
+            ),
         };
         let left_behind = if party.moves_route() { &self.existing - &staying } else { BTreeSet::new() };
         Demands { topics, read, copies, left_behind, problem }
+    }
+
+    /// Returns those of these topics that the moved waves use.
+    fn used_away(&self, topics: &BTreeSet<String>) -> BTreeSet<String> {
+        let away = applications_of(self.placement.away());
+        let used = self.accesses.iter().filter(|one| one.is_of_topic() && away.contains(&one.application));
+        used.map(|one| one.name.clone()).filter(|name| topics.contains(name)).collect()
     }
 
     /// Returns the topics of the waves that do not return.

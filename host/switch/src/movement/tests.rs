@@ -130,6 +130,8 @@ fn the_latest_wave_returns_once() {
     for choice in [Some(Choice::Number(3)), by_name("typo", ""), by_name("", "orders")] {
         assert!(returned.retreat(choice.as_ref(), true).is_err(), "{choice:?}");
     }
+    // An interrupted command may not have made them copies again.
+    assert_eq!(returned.demands(&returned.retreat(None, false).unwrap().unwrap()).copies, set("bills"));
 }
 
 #[test]
