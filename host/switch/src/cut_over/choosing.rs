@@ -62,6 +62,7 @@ impl CutOver {
             let Some(mut movement) = self.movement_of(wish, &look.situation).await? else { return Ok(None) };
             self.describe(&mut movement, &look.situation, &selected);
             check_selection(wish, &movement, &selected)?;
+            self.check_last_return(&movement, &look.situation).await?;
             if movement.party.moves_route() {
                 self.home = Arc::clone(&self.source);
             }
@@ -86,14 +87,10 @@ impl CutOver {
     }
 
     async fn movement_of(&self, wish: &Wish<'_>, situation: &Situation) -> anyhow::Result<Option<Movement>> {
-        let (Placement { ahead, division, last_return, .. }, choice) =
-            (&situation.placement, wish.wave.as_ref());
+        let (Placement { ahead, division, .. }, choice) = (&situation.placement, wish.wave.as_ref());
         let (target, from) = (self.target.id().await?, self.source.address());
         if Arc::ptr_eq(&self.home, &self.target) {
-            let is_complete = last_return
-                .as_ref()
-                .is_none_or(|last| self.target.store.age(&complete_key(last.era)).is_some());
-            return situation.retreat(choice, is_complete);
+            return situation.retreat(choice, self.is_return_complete(&situation.placement));
         }
         match division {
             Some(_) if wish.is_back => bail!(
@@ -109,6 +106,28 @@ impl CutOver {
             }
             _ if matches!(choice, None | Some(Choice::Number(1))) => Ok(None),
             _ => bail!("all applications have moved to {from} as one wave, and return together; omit --wave"),
+        }
+    }
+
+    fn is_return_complete(&self, Placement { last_return, .. }: &Placement) -> bool {
+        last_return.as_ref().is_none_or(|last| self.home.store.age(&complete_key(last.era)).is_some())
+    }
+
+    /// Fails if an interrupted return has left readers without copies. After this movement, no command would repair that.
+    async fn check_last_return(&self, movement: &Movement, situation: &Situation) -> anyhow::Result<()> {
+        let needed = situation.needed_from_last_return(movement);
+        if needed.is_empty() || self.is_return_complete(&situation.placement) {
+            return Ok(());
+        }
+        let away = if Arc::ptr_eq(&self.home, &self.target) { &self.source } else { &self.target };
+        let names = Vec::from_iter(needed.iter().map(String::as_str));
+        let mut described = away.with_address(away.copies.describe(&names).await)?;
+        described.retain(|_, copy| copy.promoted_at.is_some());
+        match named(BTreeSet::from_iter(described.into_keys())) {
+            Some(topics) => bail!(
+                "the last return is unfinished, so the moved waves get no new records of {topics}; first repeat the command with --back and without --wave"
+            ),
+            None => Ok(()),
         }
     }
 
@@ -215,7 +234,8 @@ impl CutOver {
 
 /// Fails if a wave names or will read a topic that is not part of the migration. Its records or commits would stay behind.
 fn check_selection(wish: &Wish<'_>, movement: &Movement, selected: &BTreeSet<String>) -> anyhow::Result<()> {
-    if movement.is_done || movement.is_return() {
+    // A return has yet to make its topics copies again when it is done.
+    if movement.is_done != movement.is_return() {
         return Ok(());
     }
     let mut needed = movement.copies.clone();

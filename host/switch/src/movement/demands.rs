@@ -74,11 +74,21 @@ impl Situation {
         Demands { topics, read, copies, left_behind, problem }
     }
 
+    /// Returns the topics of the last return that must be copies again before another movement replaces its record.
+    pub(crate) fn needed_from_last_return(&self, next: &Movement) -> BTreeSet<String> {
+        // No wave reads copies once all applications use one cluster.
+        let ends_waves = next.kept == Some(0) || next.moves_route();
+        let last = self.placement.last_return.as_ref().filter(|_| !next.is_done && !ends_waves);
+        last.map(|last| &self.used_away(&last.topics) - &next.topics).unwrap_or_default()
+    }
+
     /// Returns those of these topics that the moved waves use.
     fn used_away(&self, topics: &BTreeSet<String>) -> BTreeSet<String> {
         let away = applications_of(self.placement.away());
         let used = self.accesses.iter().filter(|one| one.is_of_topic() && away.contains(&one.application));
-        used.map(|one| one.name.clone()).filter(|name| topics.contains(name)).collect()
+        used.map(|one| one.name.clone())
+            .filter(|name| topics.contains(name) && self.existing.contains(name))
+            .collect()
     }
 
     /// Returns the topics of the waves that do not return.

@@ -132,6 +132,17 @@ fn the_latest_wave_returns_once() {
     }
     // An interrupted command may not have made them copies again.
     assert_eq!(returned.demands(&returned.retreat(None, false).unwrap().unwrap()).copies, set("bills"));
+    let needed =
+        |next: anyhow::Result<Option<Movement>>| returned.needed_from_last_return(&next.unwrap().unwrap());
+    assert_eq!(needed(advance(&returned, by_name("other", ""))), set("bills"));
+    for next in [
+        returned.retreat(None, false),
+        returned.retreat(Some(&Choice::Number(1)), false),
+        advance(&returned, by_name("bill", "")),
+        advance(&returned, None),
+    ] {
+        assert_eq!(needed(next), set(""));
+    }
 }
 
 #[test]

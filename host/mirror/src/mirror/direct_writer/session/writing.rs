@@ -119,11 +119,7 @@ impl Session<'_> {
             merge_max,
             fillers_until: self.fillers_until,
             merge_ms: if is_compacted { i64::MAX } else { configured.segment_ms / SEGMENT_PARTS },
-            is_single: if is_compacted {
-                at.segment_ms.is_none()
-            } else {
-                at.end > 0 && at.end == at.filled_start
-            },
+            is_single: (is_compacted && at.segment_ms.is_none()) || (at.end > 0 && at.end == at.filled_start),
             rolls_after: must_roll.then_some(at.segment_ms.unwrap_or(0)),
         }
     }
