@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::{ApiKey, RequestBody};
@@ -13,6 +14,8 @@ use super::{Cluster, Topics};
 
 /// The first version of Metadata (Kafka 2.4) whose leader epochs are current while a partition is reassigned (KAFKA-9212).
 const RELIABLE_EPOCHS_FROM: i16 = 9;
+/// The time within which a request may still arrive after its connection has broken.
+const LATE_ARRIVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Sends a request to a partition's leader in the highest common version from `version_min` on. `build`
@@ -230,6 +233,10 @@ impl Cluster {
             let first = connection.version_of(A::KEY)?;
             self.check_permit(B::KEY).await.map_err(Fault::Final)?;
             let responses = connection.send_pair((first, &read(first)), (version, change)).await;
+            if responses.is_err() {
+                // If it arrived after its repetition, it could overwrite a later change, such as a consumer's commit.
+                tokio::time::sleep(LATE_ARRIVAL).await;
+            }
             received(&link, &connection, responses).await
         })
         .await
