@@ -11,7 +11,7 @@ use verbatim_tests::script::Script;
 const TOPICS: [(&str, i64); 2] = [("absent-whole", 0), ("absent-trimmed", 1_000)];
 const BROKER: usize = 3;
 
-/// The source gets no further record, and the only one after its gap is no later than the fillers.
+/// Copies idle logs whose only record after the gap is no later than the fillers.
 pub(super) fn a_late_replica_loses_its_fillers(scene: &mut Scene) -> anyhow::Result<()> {
     let home = Home::new()?;
     let host = home.start()?;
