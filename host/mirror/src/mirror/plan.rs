@@ -448,7 +448,10 @@ impl Planner<'_> {
             let item = |state| Item::new(Kind::Partition, partition.to_string(), state).of(&planned.topic);
             let lag = || format!("the source ends at {}, the copy at {}", one.source_end, one.end.max(0));
             // An empty copy begins at the source's log start offset.
-            self.items.push(if one.end > 0 && one.source_start > one.end {
+            let is_before_start =
+                |direct| direct::is_before_start(direct, &planned.target_topic, partition.index);
+            let is_empty = one.end <= 0 || self.admin.direct().is_some_and(is_before_start);
+            self.items.push(if !is_empty && one.source_start > one.end {
                 let (state, comes) = match self.config.on_deleted_records(&planned.topic) {
                     OnDataLost::Stop => (State::Failed, "the partition would stop"),
                     OnDataLost::Skip => (State::Different, "they would be skipped"),

@@ -100,6 +100,13 @@ pub(super) fn check_spoiled(direct: &DirectTarget, planned: &PlannedTopic) -> Op
     Some(PartitionError::failed(format!("partition {index} has stopped for good: {reason}"), remedy))
 }
 
+/// Returns true if a partition was stopped on its way to the source's log start offset, and so has missed no record.
+pub(super) fn is_before_start(direct: &DirectTarget, copy: &str, index: i32) -> bool {
+    let store = &direct.claims.store;
+    let checkpoint = store.state(copy).and_then(|state| store.get::<Checkpoint>(&state.claim, Some(index)));
+    matches!(checkpoint, Ok(Some(checkpoint)) if !checkpoint.has_begun)
+}
+
 /// Returns the reason why a copy would not get a config.
 pub(super) async fn refusal(
     direct: &DirectTarget,
