@@ -170,6 +170,11 @@ impl Strike {
         }
     }
 
+    /// Strikes at the first change of this kind.
+    pub(crate) const fn at(from: Phase, aim: &'static str, fault: Fault) -> Self {
+        Self { from, stage: None, aim: Some(aim), rarity: 1, fault }
+    }
+
     pub(crate) fn desertion(random: &mut Random) -> Self {
         let fault = Fault::Before(pick(random, &[Signal::Kill, Signal::Suspend]));
         Self { from: Phase::Checking, stage: Some(Stage::Promoting), aim: Some("Proposal"), rarity: 1, fault }

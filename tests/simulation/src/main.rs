@@ -19,17 +19,19 @@ mod situations;
 mod sockets;
 mod summary;
 mod system;
+mod traps;
 mod upgrade;
 mod world;
 
 use mutants::Mutant;
-use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM, WAVES_FROM};
+use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM, TRAPS_FROM, WAVES_FROM};
 
 const SEEDS: u64 = 150;
 const LIVE_SEEDS: u64 = 40;
 const MIRRORED_SEEDS: u64 = 7;
 const WAVES_SEEDS: u64 = 7;
 const RESTRICTED_SEEDS: u64 = 50;
+const TRAP_SEEDS: u64 = 36;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
 
@@ -57,6 +59,11 @@ fn running_clients_move_beside_a_mirror() {
 #[test]
 fn running_clients_move_in_waves() {
     check_seeds(WAVES_FROM, WAVES_SEEDS, LIVE_SOAK_SEEDS / 2);
+}
+
+#[test]
+fn rare_races_do_no_harm() {
+    check_seeds(TRAPS_FROM, TRAP_SEEDS, LIVE_SOAK_SEEDS / 2);
 }
 
 fn check_seeds(first: u64, count: u64, in_soak: u64) {

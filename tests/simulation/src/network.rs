@@ -6,13 +6,13 @@ use crate::kafka::wire::Call;
 
 use crate::oracle::limits::Culprit;
 use crate::process::Exit;
-use crate::scenario::{pick, within};
+use crate::scenario::{Weather, pick, within};
 use crate::sockets::{self, Connection, Packet};
 use crate::system::{Ms, now};
 use crate::world::{Event, World};
 
 /// Direct copies rely on a write arriving within a second.
-const LATE_REQUEST_MAX: Ms = 900;
+pub(crate) const LATE_REQUEST_MAX: Ms = 900;
 
 /// The times at which the last request and the last response of a connection arrive.
 #[derive(Default)]
@@ -56,7 +56,10 @@ impl World {
             Some(Fault::LateRequest) => {
                 connection.close();
                 let sent = arrival;
-                arrival += within(&mut self.random, 0..LATE_REQUEST_MAX);
+                arrival += match self.scenario.weather {
+                    Weather::Trap(_) => LATE_REQUEST_MAX,
+                    _ => within(&mut self.random, 0..LATE_REQUEST_MAX),
+                };
                 if packet.calls.iter().any(|call| call.kind() == "IncrementalAlterConfigs") {
                     self.processes[process].stray_configs.push(sent..arrival);
                 }

@@ -12,7 +12,7 @@ use crate::system::{Ms, now};
 use crate::world::{Event, World};
 
 /// The time in which a command must end without faults.
-const PATIENCE: Ms = 120_000;
+pub(crate) const PATIENCE: Ms = 120_000;
 /// The time in which a target stores and applies a log start, if it does not report its intervals.
 const HOUSEKEEPING: Ms = 600_000;
 /// The time in which the cut-over must be offered, and for which the offer is watched.
@@ -27,7 +27,9 @@ impl World {
         } else if self.scenario.is_live {
             self.start_gateways();
         }
-        if self.scenario.has_waves {
+        if let Weather::Trap(trap) = self.scenario.weather {
+            return self.play_trap(trap);
+        } else if self.scenario.has_waves {
             self.play_waves();
             return self.excuse_limits();
         }

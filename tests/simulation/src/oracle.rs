@@ -36,10 +36,12 @@ pub(crate) enum Violation {
     Marker,
     /// Repeated markers have spoiled a copy although their gap had room for a repetition.
     Overrun,
-    /// A batch was stored before an earlier one.
+    /// A batch or a commit was stored before an earlier one.
     Reordered,
     BothWritable,
     NotWritable,
+    /// The fault of a trap has not happened.
+    MissedTrap,
     /// A command has succeeded although something is missing, or left over.
     FalseSuccess,
     /// The source was not reachable and silent for the quiet time before a promotion.

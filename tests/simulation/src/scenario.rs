@@ -4,6 +4,7 @@ use verbatim_sim::Random;
 
 use crate::kafka::{Both, Setup, Side};
 use crate::system::Ms;
+use crate::traps::Trap;
 
 /// The first seed with [`Weather::Restricted`].
 pub(crate) const RESTRICTED_FROM: u64 = 1_000_000;
@@ -13,6 +14,8 @@ pub(crate) const LIVE_FROM: u64 = 2_000_000;
 pub(crate) const MIRRORED_FROM: u64 = 3_000_000;
 /// The first seed that migrates in waves.
 pub(crate) const WAVES_FROM: u64 = 4_000_000;
+/// The first seed with [`Weather::Trap`].
+pub(crate) const TRAPS_FROM: u64 = 5_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
@@ -57,6 +60,8 @@ pub(crate) enum Weather {
     Lagging,
     /// A command is killed or suspended just before the promotion, so that the gateways end its attempt.
     Desertion,
+    /// One fault at a chosen request.
+    Trap(Trap),
 }
 
 /// The seeds with gateways take these in turn, so that even a few have all.
@@ -70,6 +75,26 @@ const LIVE: [Weather; 13] = {
 
 impl Scenario {
     pub(crate) fn new(seed: u64, random: &mut Random) -> Self {
+        let mut scenario = Self::draw(seed, random);
+        if seed >= TRAPS_FROM {
+            scenario.set_trap(Trap::ALL[usize::try_from(seed).unwrap() % Trap::ALL.len()]);
+        }
+        scenario
+    }
+
+    fn set_trap(&mut self, trap: Trap) {
+        self.weather = Weather::Trap(trap);
+        (self.is_live, self.has_mirror, self.has_waves, self.grows) = Default::default();
+        if trap == Trap::LateFence {
+            // Only a mirror that is no super user takes the denial of the fence away.
+            for setup in &mut self.setups.0 {
+                (setup.has_authorizer, setup.is_super_user) = (true, false);
+            }
+            (self.fences, self.returns) = (true, true);
+        }
+    }
+
+    fn draw(seed: u64, random: &mut Random) -> Self {
         use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
         let weather = pick(
             random,

@@ -19,7 +19,7 @@ use crate::sockets::{self, Connection, Packet};
 use crate::system::{Ms, now, set_now};
 
 /// The interval at which applications act and brokers check their timers. No process is further ahead of another.
-const TICK: Ms = 25;
+pub(crate) const TICK: Ms = 25;
 
 pub(crate) struct World {
     pub(crate) scenario: Scenario,

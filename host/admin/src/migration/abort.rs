@@ -201,9 +201,7 @@ async fn remove_copies(
         }
         return Err(error);
     }
-    for topic in &continued {
-        target.with_address(target.copies.release(topic).await)?;
-    }
+    release(config, clusters, roles, &continued).await?;
     report.notes.extend((!continued.is_empty()).then(|| {
         format!(
             "{} keeps the records and offsets that were copied into {}",
@@ -216,6 +214,24 @@ async fn remove_copies(
         .map(|topic| MovedTopic { topic: (*topic).to_owned(), ends: Vec::new(), records: 0, bytes: 0 })
         .collect();
     target.with_address(target.copies.forget(&roles.names(|topic| topic.home == Home::Source)).await)
+}
+
+/// Turns continued copies back into ordinary topics. This restores their fences, which is wrong once they are promoted.
+async fn release(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    topics: &[&str],
+) -> anyhow::Result<()> {
+    let target = &clusters.target;
+    for topic in topics {
+        let released = target.with_address(target.copies.release(topic).await);
+        if roles.is_overtaken(target).await? {
+            fencing::lift_at_target(config, clusters, topic).await?;
+        }
+        released?;
+    }
+    Ok(())
 }
 
 async fn remove_additions(

@@ -218,7 +218,14 @@ async fn add_tasks(
             named(&plan.other_groups)
         )
     }));
-    let fenced = fence::fenced(&clusters.source.cluster).await.ok();
+    let (fenced, at_target) = tokio::join!(biased; fence::fenced(&clusters.source.cluster), fence::fenced(&clusters.target.cluster));
+    let closed =
+        Vec::from_iter(at_target.into_iter().flatten().filter(|topic| topics.contains(topic.as_str())));
+    report.notes.extend((!closed.is_empty()).then(|| format!(
+        "warning: a fence denies writes to {} at {to}; unless a later migration has set it, remove the ACLs that deny Write to User:* and {}",
+        named(&closed), fence::MARKER
+    )));
+    let fenced = fenced.ok();
     if fenced.is_some() && !config.mirror.acls && !config.is_back {
         tasks.push(format!("Check that the applications have ACLs at {to}: none were copied."));
     }

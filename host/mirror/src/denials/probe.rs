@@ -113,11 +113,14 @@ pub(crate) async fn may_be_open(cluster: &Cluster) -> Result<bool, ClusterError>
 }
 
 /// Waits until all brokers have these ACLs, or none. Producers do not retry a denied write. It skips brokers that do not answer.
-pub(crate) async fn await_change(cluster: &Cluster, acls: &[Acl], exist: bool) {
-    if !acls.is_empty() {
-        let brokers = cluster.brokers().await.unwrap_or_default();
-        futures_util::future::join_all(brokers.iter().map(|one| spread(cluster, one.id, acls, exist))).await;
+/// Returns true if no broker was skipped or has kept the old state.
+pub(crate) async fn await_change(cluster: &Cluster, acls: &[Acl], exist: bool) -> bool {
+    if acls.is_empty() {
+        return true;
     }
+    let Ok(brokers) = cluster.brokers().await else { return false };
+    let spreading = brokers.iter().map(|one| spread(cluster, one.id, acls, exist));
+    futures_util::future::join_all(spreading).await.iter().all(Result::is_ok)
 }
 
 /// Waits until a broker has all of these ACLs, or none. They have the same operation.

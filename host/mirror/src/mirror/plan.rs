@@ -450,8 +450,8 @@ impl Planner<'_> {
             // An empty copy begins at the source's log start offset.
             let is_before_start =
                 |direct| direct::is_before_start(direct, &planned.target_topic, partition.index);
-            let is_empty = one.end <= 0 || self.admin.direct().is_some_and(is_before_start);
-            self.items.push(if !is_empty && one.source_start > one.end {
+            let is_empty = || one.end <= 0 || self.admin.direct().is_some_and(is_before_start);
+            self.items.push(if one.source_start > one.end && !is_empty() {
                 let (state, comes) = match self.config.on_deleted_records(&planned.topic) {
                     OnDataLost::Stop => (State::Failed, "the partition would stop"),
                     OnDataLost::Skip => (State::Different, "they would be skipped"),

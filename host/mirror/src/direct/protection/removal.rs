@@ -39,12 +39,20 @@ pub(crate) async fn remove(claims: &Claims, states: &[Arc<CopyState>]) -> Result
         }
         denials.extend(denied.iter().map(|principal| denial(topic, principal)));
     }
-    for acls in [&denials, &markers] {
-        let deleted = delete(claims, states, acls).await;
-        mend_fences(claims, acls).await?;
-        deleted?;
+    for _ in 0..2 {
+        for acls in [&denials, &markers] {
+            let deleted = delete(claims, states, acls).await;
+            mend_fences(claims, acls).await?;
+            deleted?;
+        }
+        let has_spread =
+            probe::await_change(&claims.cluster, &[&denials[..], &markers].concat(), false).await;
+        // A paused abort may have restored a fence between both requests, and its denial now lacks the marker.
+        let remains = |found: BTreeSet<Acl>| markers.iter().any(|marker| fence::denies(&found, &marker.name));
+        if has_spread || markers.is_empty() || !claims.cluster.acls().await.is_ok_and(remains) {
+            break;
+        }
     }
-    probe::await_change(&claims.cluster, &[denials, markers].concat(), false).await;
     concurrently(CHANGES_MAX, removals).await.into_iter().collect()
 }
 

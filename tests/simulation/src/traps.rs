@@ -1,0 +1,137 @@
+//! The stories of races that random faults produce only once in thousands of seeds.
+
+use verbatim_admin::migration::Phase;
+use verbatim_protocol::names::RECEIPT_PREFIX;
+
+use crate::applications::{APPLICATION, GROUP, TOPICS};
+use crate::faults::{Fault, Signal, Strike};
+use crate::kafka::acls::Operation;
+use crate::kafka::{Partition, Side};
+use crate::ledger::Property;
+use crate::network::LATE_REQUEST_MAX;
+use crate::operator::PATIENCE;
+use crate::oracle::Violation;
+use crate::process::{Action, Command, Exit};
+use crate::scenario::{pick, within};
+use crate::world::{TICK, World};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trap {
+    /// An abort of the way back is suspended before it restores the fence, and other commands complete the way back.
+    LateFence,
+    /// A command is killed while it fills a copy up to the log start offset, which then rises.
+    RisingStart,
+    /// A commit arrives after its connection has broken. After its repetition, it could overwrite the commit of a consumer.
+    LateCommit,
+}
+
+/// The moment at which the suspended abort wakes.
+#[derive(Debug, Clone, Copy)]
+enum Waking {
+    AtRandom,
+    /// The promotion has deleted the denials, but not yet the marker of the fence.
+    WithinRemoval,
+    AfterReturn,
+    /// The topics have left the old cluster again, so its fence must stay.
+    AfterNextMove,
+}
+
+impl Trap {
+    pub(crate) const ALL: [Self; 3] = [Self::LateFence, Self::RisingStart, Self::LateCommit];
+}
+
+impl World {
+    pub(crate) fn play_trap(&mut self, trap: Trap) {
+        match trap {
+            Trap::LateFence => self.restore_fence_late(),
+            Trap::RisingStart => self.interrupt_start(),
+            Trap::LateCommit => self.commit_late(),
+        }
+    }
+
+    fn restore_fence_late(&mut self) {
+        use Waking::{AfterNextMove, AfterReturn, AtRandom, WithinRemoval};
+        self.move_from(Side::Old);
+        self.source = Side::New;
+        let id = self.start(Command { action: Action::Run, source: Side::New, timeout: None, wave: None });
+        self.run_until(PATIENCE, |world| world.processes[id].phase == Phase::Waiting);
+        self.processes[id].stop();
+        self.await_all();
+        let strike = Strike::at(Phase::Checking, "CreateAcls", Fault::Before(Signal::Suspend));
+        let late = self.launch(Action::Abort, None);
+        self.spring(late, strike);
+        self.launch(Action::Abort, None);
+        self.await_all();
+        let waking = pick(&mut self.random, &[AtRandom, WithinRemoval, AfterReturn, AfterNextMove]);
+        self.journal.count(format!("wakes: {waking:?}"));
+        match waking {
+            AtRandom => {
+                let id = self.launch(Action::Run, None);
+                self.run_until(PATIENCE, |world| world.processes[id].phase >= Phase::CuttingOver);
+                let time = within(&mut self.random, 0..self.scenario.quiet + 1_000);
+                self.pass(time);
+            }
+            WithinRemoval => {
+                self.launch(Action::Run, None);
+                self.run_until(PATIENCE, |world| {
+                    world.clusters[Side::Old].allows(APPLICATION, Operation::Write, TOPICS[0])
+                });
+            }
+            AfterReturn => self.move_from(Side::New),
+            AfterNextMove => [Side::New, Side::Old].into_iter().for_each(|side| self.move_from(side)),
+        }
+        self.wake(late);
+        self.await_all();
+        self.judge_rest();
+    }
+
+    fn interrupt_start(&mut self) {
+        let partition = Partition::new(TOPICS[0], 0);
+        self.delete_all_records(&partition);
+        let id = self.launch(Action::Run, None);
+        self.spring(id, Strike::at(Phase::Copying, "Produce", Fault::After(Signal::Kill)));
+        self.delete_all_records(&partition);
+        self.move_from(Side::Old);
+    }
+
+    fn commit_late(&mut self) {
+        let (id, receipts) = (self.launch(Action::Run, None), format!("{RECEIPT_PREFIX}{GROUP}"));
+        self.run_until(PATIENCE, |world| world.clusters[Side::New].groups.contains_key(&receipts));
+        self.spring(id, Strike::at(Phase::Copying, "OffsetCommit", Fault::LateRequest));
+        let has_offsets = |world: &Self| {
+            (0..2).any(|index| Property::Offset(index).read(&world.clusters[Side::New], TOPICS[0]).is_some())
+        };
+        if self.run_until(LATE_REQUEST_MAX - TICK, has_offsets) {
+            self.journal.report(Violation::Reordered, "a commit has overtaken an earlier one".to_owned());
+        }
+        self.await_all();
+        self.judge_rest();
+    }
+
+    /// Writes a batch, and moves the source's log start offset behind it.
+    fn delete_all_records(&mut self, partition: &Partition) {
+        self.end_transactions(1);
+        self.write(Side::Old, partition, false);
+        let log = self.clusters[Side::Old].log(&partition.topic, partition.index).unwrap();
+        log.start = log.end;
+    }
+
+    fn move_from(&mut self, side: Side) {
+        self.source = side;
+        let id = self.launch(Action::Run, None);
+        self.await_all();
+        if let Some(exit) = self.processes[id].exit.as_ref().filter(|exit| **exit != Exit::Success) {
+            self.journal.report(Violation::Refusal, format!("p{id} ends with {exit:?}"));
+        }
+        self.judge_rest();
+        self.use_target();
+    }
+
+    /// Runs a command until it meets this fault. A story must not pass without its race.
+    fn spring(&mut self, id: usize, strike: Strike) {
+        self.processes[id].strike = Some(strike);
+        if !self.run_until(PATIENCE, |world| world.processes[id].strike.is_none()) {
+            self.journal.report(Violation::MissedTrap, format!("p{id} has not sent the request"));
+        }
+    }
+}
