@@ -83,8 +83,8 @@ impl Scenario {
     }
 
     fn set_trap(&mut self, trap: Trap) {
-        self.weather = Weather::Trap(trap);
-        (self.is_live, self.has_mirror, self.has_waves, self.grows) = Default::default();
+        (self.weather, self.grows) = (Weather::Trap(trap), false);
+        [self.is_live, self.has_mirror, self.has_waves] = [trap == Trap::UnfinishedReturn; 3];
         if trap == Trap::LateFence {
             // Only a mirror that is no super user takes the denial of the fence away.
             for setup in &mut self.setups.0 {

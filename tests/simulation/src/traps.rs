@@ -23,6 +23,8 @@ pub(crate) enum Trap {
     RisingStart,
     /// A commit arrives after its connection has broken. After its repetition, it could overwrite the commit of a consumer.
     LateCommit,
+    /// The return of a wave is killed, and the operator tries to move another wave.
+    UnfinishedReturn,
 }
 
 /// The moment at which the suspended abort wakes.
@@ -37,7 +39,8 @@ enum Waking {
 }
 
 impl Trap {
-    pub(crate) const ALL: [Self; 3] = [Self::LateFence, Self::RisingStart, Self::LateCommit];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::LateFence, Self::RisingStart, Self::LateCommit, Self::UnfinishedReturn];
 }
 
 impl World {
@@ -46,6 +49,7 @@ impl World {
             Trap::LateFence => self.restore_fence_late(),
             Trap::RisingStart => self.interrupt_start(),
             Trap::LateCommit => self.commit_late(),
+            Trap::UnfinishedReturn => self.interrupt_return(),
         }
     }
 
@@ -80,8 +84,12 @@ impl World {
             AfterReturn => self.move_from(Side::New),
             AfterNextMove => [Side::New, Side::Old].into_iter().for_each(|side| self.move_from(side)),
         }
+        let has_returned = self.ledgers.values().any(|ledger| ledger.home == Side::Old);
         self.wake(late);
         self.await_all();
+        if has_returned && self.processes[late].exit == Some(Exit::Success) {
+            self.journal.report(Violation::FalseSuccess, format!("p{late} claims to have undone the return"));
+        }
         self.judge_rest();
     }
 

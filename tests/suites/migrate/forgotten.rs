@@ -34,6 +34,10 @@ pub(super) fn a_fence_stops_the_producer(clusters: &Clusters, mode: Mode, topic:
         forgotten.stop(&mut ledger)?;
     }
     Applications::start(old, topic, "third", "idempotent transactional classic")?.drain(&mut ledger)?;
+    // A paused abort that is killed just after its request leaves such a fence.
+    old.run(&format!("acl DENY __verbatim_fence WRITE TOPIC {topic}\n acl DENY * WRITE TOPIC {topic}"))?;
+    let repeated = clusters.migrate(mode, topic, "--yes --back")?.end(0)?;
+    repeated.says(&[&format!("denies all writes to {topic}")])?;
     ledger.check()
 }
 

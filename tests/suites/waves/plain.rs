@@ -64,6 +64,7 @@ impl Test {
         // The route returns with the last wave, and the first one reads copies again.
         self.migrate("--back --wave 2 --yes", 0).with_context(|| mirror.log())?;
         ensure!(gateway.metric("verbatim_gateway_moved_waves")? == 1);
+        self.migrate("--back --wave 2 --exclude limited-audit --yes", 1)?.says(&["needs limited-audit"])?;
         pipeline.wait_for_progress().with_context(|| mirror.log())?;
         pipeline.compare(new, folder.path()).map(drop)
     }

@@ -8,11 +8,13 @@ mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use verbatim_client::cluster::{Cluster, ClusterConfig, Permit as _, TopicInfo};
+use verbatim_mirror::direct::Overtaken;
 use verbatim_mirror::fence;
 use verbatim_mirror::mutant::Mutant;
 use verbatim_mirror::selection::Selection;
+use verbatim_net::backoff::Patience;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use super::clusters::{Client, Clusters, named};
@@ -92,7 +94,7 @@ async fn undo(
     let groups = traces::idle_groups(config, target, &created).await?;
     // The applications must not wait for copies that are large or cannot be read.
     target.with_address(roles.mandate.check().await)?;
-    lift_fence(config, clusters, roles).await?;
+    lift_fence(config, clusters, &roles.names(|_| true)).await?;
     let examined = examine(target, roles, groups)
         .await
         .with_context(|| format!("applications can use {} again, but the copies remain", source.address()))?;
@@ -101,7 +103,7 @@ async fn undo(
     });
     let direct: Vec<_> = direct.filter_map(|topic| Some((topic.target.as_ref()?, topic.source.id))).collect();
     target.with_address(target.copies.abort(&direct, &roles.mandate).await)?;
-    let fenced = lift_fence(config, clusters, roles).await?;
+    let fenced = lift_fence(config, clusters, &roles.names(|_| true)).await?;
     let mut report = Report {
         is_aborted: true,
         source: source.address().to_owned(),
@@ -129,6 +131,7 @@ async fn undo(
         );
     }
     remove_additions(config, clusters, &now, &mut report).await?;
+    check_not_overtaken(config, target, &now).await?;
     let others = having(roles, |role| matches!(role, Role::Unrecorded | Role::OtherCopy));
     report.notes.extend((!others.is_empty()).then(|| {
         format!("{} keeps {}, which is no copy of this migration", target.address(), named(&others))
@@ -148,12 +151,25 @@ async fn undo(
 async fn lift_fence(
     config: &MigrationConfig,
     clusters: &Clusters,
-    roles: &Roles,
+    topics: &[&str],
 ) -> anyhow::Result<Vec<String>> {
     match fence::fenced(&clusters.source.cluster).await {
         Err(error) if !error.is_temporary() => Ok(Vec::new()),
-        _ => fencing::lift(config, clusters, &roles.names(|_| true)).await,
+        _ => fencing::lift(config, clusters, topics).await,
     }
+}
+
+/// Lifts the fence of a topic at the target, unless the topic has moved from there to the source.
+async fn lift_fence_at_target(
+    config: &MigrationConfig,
+    Clusters { source, target }: &Clusters,
+    topic: &str,
+) -> anyhow::Result<()> {
+    let reversed = Clusters { source: target.clone(), target: source.clone() };
+    let mut config = MigrationConfig { deleted: Vec::new(), ..config.clone() };
+    // Only direct copies continue a fenced topic, and their roles need no super user.
+    config.mirror.target_config.set_direct(Default::default());
+    lift_fence(&config, &reversed, &[topic]).await.map(drop)
 }
 
 async fn examine(target: &Client, roles: &Roles, groups: Groups) -> anyhow::Result<Examined> {
@@ -226,12 +242,38 @@ async fn release(
     let target = &clusters.target;
     for topic in topics {
         let released = target.with_address(target.copies.release(topic).await);
-        if roles.is_overtaken(target).await? {
-            fencing::lift_at_target(config, clusters, topic).await?;
+        if let Some(why) = overtaken(target, roles).await? {
+            lift_fence_at_target(config, clusters, topic)
+                .await
+                .with_context(|| format!("{why}, and {} may deny writes to {topic}", target.address()))?;
+            return Err(outdated(why));
         }
         released?;
     }
     Ok(())
+}
+
+/// Returns what another command has decided about the topics since they had these roles.
+async fn overtaken(target: &Client, roles: &Roles) -> anyhow::Result<Option<Overtaken>> {
+    let mut patience = Patience::default();
+    loop {
+        match target.with_address(roles.mandate.overtaken().await) {
+            Ok(why) => return Ok(why),
+            Err(error) => patience.wait(error).await?,
+        }
+    }
+}
+
+/// Fails if the report would be outdated. An abort of exact copies has deleted the state topic, which knows nothing of them.
+async fn check_not_overtaken(config: &MigrationConfig, target: &Client, roles: &Roles) -> anyhow::Result<()> {
+    if config.direct().is_none() {
+        return Ok(());
+    }
+    overtaken(target, roles).await?.map_or(Ok(()), |why| Err(outdated(why)))
+}
+
+fn outdated(why: Overtaken) -> anyhow::Error {
+    anyhow!("{why} meanwhile; follow its instructions")
 }
 
 async fn remove_additions(

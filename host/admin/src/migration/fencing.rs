@@ -52,19 +52,6 @@ pub(super) async fn lift(
     settle(config, clusters, Scope { lifted: owned(topics), ..Scope::default() }).await
 }
 
-/// Lifts the fence of a topic at the target, unless the topic has moved from there to the source.
-pub(super) async fn lift_at_target(
-    config: &MigrationConfig,
-    Clusters { source, target }: &Clusters,
-    topic: &str,
-) -> anyhow::Result<()> {
-    let reversed = Clusters { source: target.clone(), target: source.clone() };
-    let mut config = MigrationConfig { deleted: Vec::new(), ..config.clone() };
-    // Only direct copies continue a fenced topic, and their roles need no super user.
-    config.mirror.target_config.set_direct(Default::default());
-    lift(&config, &reversed, &[topic]).await.map(drop)
-}
-
 async fn settle(
     config: &MigrationConfig,
     clusters: &Clusters,

@@ -16,7 +16,7 @@ use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Inventory, Kind, Note, State};
 use verbatim_mirror::mirror::state::Snapshot;
 
-use super::clusters::{Clusters, named};
+use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
 use super::host::Host;
 use super::plan::Plan;
@@ -166,11 +166,22 @@ async fn check(
     moved.move_late_commits(&ends, &roles.mandate, report).await?;
     security::copy(config, clusters, &roles, report).await?;
     moved.check_configs(report).await?;
+    note_denials(&clusters.target, roles.names(has_moved), report).await;
     let lacking = roles.names(|topic| !has_moved(topic));
     report.problems.extend((!lacking.is_empty()).then(|| {
         format!("the selection now also matches {}, which has not moved; repeat the command", named(&lacking))
     }));
     Ok(())
+}
+
+/// Warns of moved topics to which no application can write. That is no problem, because they may have moved on from the target.
+async fn note_denials(target: &Client, mut topics: Vec<&str>, report: &mut Report) {
+    let Ok(acls) = target.cluster.acls().await else { return };
+    topics.retain(|topic| fence::denies(&acls, topic));
+    report.notes.extend((!topics.is_empty()).then(|| format!(
+        "warning: an ACL denies all writes to {} at {}; unless you or a later migration have set it, remove the denials of Write for User:* and {}",
+        named(&topics), target.address(), fence::MARKER
+    )));
 }
 
 fn add_notes(Promoted { snapshot, inventory, .. }: &Promoted, report: &mut Report) {
@@ -218,14 +229,7 @@ async fn add_tasks(
             named(&plan.other_groups)
         )
     }));
-    let (fenced, at_target) = tokio::join!(biased; fence::fenced(&clusters.source.cluster), fence::fenced(&clusters.target.cluster));
-    let closed =
-        Vec::from_iter(at_target.into_iter().flatten().filter(|topic| topics.contains(topic.as_str())));
-    report.notes.extend((!closed.is_empty()).then(|| format!(
-        "warning: a fence denies writes to {} at {to}; unless a later migration has set it, remove the ACLs that deny Write to User:* and {}",
-        named(&closed), fence::MARKER
-    )));
-    let fenced = fenced.ok();
+    let fenced = fence::fenced(&clusters.source.cluster).await.ok();
     if fenced.is_some() && !config.mirror.acls && !config.is_back {
         tasks.push(format!("Check that the applications have ACLs at {to}: none were copied."));
     }

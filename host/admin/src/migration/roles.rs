@@ -115,17 +115,6 @@ impl Roles {
         self.topics.iter().filter(|topic| is_meant(topic)).map(Topic::name).collect()
     }
 
-    /// Returns true if another command has promoted or aborted one of the topics since they were found.
-    pub(super) async fn is_overtaken(&self, target: &Client) -> anyhow::Result<bool> {
-        let mut patience = Patience::default();
-        loop {
-            match target.with_address(self.mandate.overtaken().await) {
-                Ok(why) => return Ok(why.is_some()),
-                Err(error) => patience.wait(error).await?,
-            }
-        }
-    }
-
     pub(super) fn get(&self, name: &str) -> Option<&Topic> {
         self.topics.get(self.topics.binary_search_by(|topic| topic.name().cmp(name)).ok()?)
     }

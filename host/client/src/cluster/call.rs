@@ -233,11 +233,12 @@ impl Cluster {
             let first = connection.version_of(A::KEY)?;
             self.check_permit(B::KEY).await.map_err(Fault::Final)?;
             let responses = connection.send_pair((first, &read(first)), (version, change)).await;
+            let responses = received(&link, &connection, responses).await;
             if responses.is_err() {
                 // If it arrived after its repetition, it could overwrite a later change, such as a consumer's commit.
                 tokio::time::sleep(LATE_ARRIVAL).await;
             }
-            received(&link, &connection, responses).await
+            responses
         })
         .await
     }

@@ -121,11 +121,12 @@ impl CutOver {
         }
         let away = if Arc::ptr_eq(&self.home, &self.target) { &self.source } else { &self.target };
         let names = Vec::from_iter(needed.iter().map(String::as_str));
-        let mut described = away.with_address(away.copies.describe(&names).await)?;
-        described.retain(|_, copy| copy.promoted_at.is_some());
-        match named(BTreeSet::from_iter(described.into_keys())) {
+        let mut copies = away.with_address(away.copies.describe(&names).await)?;
+        copies.retain(|_, copy| copy.promoted_at.is_none());
+        match named(&needed - &copies.into_keys().collect()) {
             Some(topics) => bail!(
-                "the last return is unfinished, so the moved waves get no new records of {topics}; first repeat the command with --back and without --wave"
+                "the last return is unfinished, so the moved waves get no new records of {topics}; first repeat it, with --back --wave {}",
+                situation.placement.ahead.len() + 1
             ),
             None => Ok(()),
         }

@@ -98,6 +98,33 @@ impl World {
         }
     }
 
+    /// Kills a return before it has made its topics copies again. No other wave may move until it is repeated.
+    pub(crate) fn interrupt_return(&mut self) {
+        self.pass(OBSERVATION);
+        if ![Wave::Readers, Wave::Payments].into_iter().all(|wave| self.move_calmly(wave)) {
+            return;
+        }
+        self.source = Side::New;
+        let id = self.launch_wave(Wave::Back(2));
+        self.run_until(PATIENCE, |world| world.has_arrived(Wave::Back(2)));
+        self.signal(id, Signal::Kill);
+        self.pass(OBSERVATION);
+        self.source = Side::Old;
+        let id = self.launch_wave(Wave::Orders(false));
+        self.await_all();
+        let exit = &self.processes[id].exit;
+        if !matches!(exit, Some(Exit::Failure(text)) if text.contains("first repeat it, with --back --wave 2"))
+        {
+            return self.journal.report(Violation::FalseSuccess, format!("p{id} ends with {exit:?}"));
+        }
+        for (source, wave) in [(Side::New, Wave::Back(2)), (Side::Old, Wave::Orders(false))] {
+            self.source = source;
+            self.move_calmly(wave);
+        }
+        self.judge_rest();
+        self.check_clients();
+    }
+
     pub(crate) fn has_arrived(&self, wave: Wave) -> bool {
         match wave {
             Wave::Back(number) => self.live.ahead.len() < number,
