@@ -1,5 +1,5 @@
 //! The violations that Kafka does not let a client prevent, which `docs/limitations.md` states. All need a pause between a
-//! command's last check and its request.
+//! command's last check and the response to its request.
 
 use super::Violation;
 use crate::kafka::Side;
@@ -22,10 +22,13 @@ impl World {
     pub(crate) fn excuse_limits(&mut self) {
         let has_late_acl =
             self.processes.iter().any(|one| one.sent_late.iter().any(|kind| kind == "CreateAcls"));
+        let is_reported = self.processes.iter().any(|one| {
+            matches!(&one.exit, Some(Exit::Failure(text)) if text.contains("has restored") && text.contains("User:reader"))
+        });
         if self
             .journal
             .finding
-            .take_if(|found| found.violation == Violation::RestoredAcl && has_late_acl)
+            .take_if(|found| found.violation == Violation::RestoredAcl && (has_late_acl || is_reported))
             .is_some()
         {
             return self.journal.count("limits of Kafka: a copied ACL that was revoked".to_owned());

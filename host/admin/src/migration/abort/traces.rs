@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use regex::Regex;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -121,6 +121,7 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
         let is_current = found.check().await;
         if is_current.is_err() && !deleted.is_empty() {
             check(target, target.cluster.create_acls(&deleted).await)?;
+            return target.with_address(is_current).map_err(|error| restored(&error, &deleted));
         }
         check(target, is_current.map(|()| outcomes))?;
     }
@@ -129,11 +130,26 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
     for (quota, value) in quotas {
         let deleted = permitted.alter_quotas(&[(quota.clone(), None)], false).await;
         if let (Ok(_), Err(error)) = (&deleted, found.check().await) {
-            check(target, target.cluster.alter_quotas(&[(quota, Some(value))], false).await.and(Err(error)))?;
+            check(target, target.cluster.alter_quotas(&[(quota.clone(), Some(value))], false).await)?;
+            let owners = quota
+                .entity
+                .iter()
+                .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
+            let entry = format!("{} for {}", quota.key, Vec::from_iter(owners).join(" with "));
+            return target.with_address(Err(error)).map_err(|error| restored(&error, &[entry]));
         }
         check(target, deleted)?;
     }
     Ok(())
+}
+
+/// Names restored entries. Kafka does not tell whether their deletion came before the other migration, or after it.
+fn restored(error: &anyhow::Error, entries: &[impl ToString]) -> anyhow::Error {
+    let entries = Vec::from_iter(entries.iter().map(ToString::to_string));
+    anyhow!(
+        "{error:#}; the abort has restored {}, so check that this undoes no change of yours",
+        entries.join(", ")
+    )
 }
 
 fn check(target: &Client, outcomes: Result<Vec<Outcome>, ClusterError>) -> anyhow::Result<()> {
