@@ -112,8 +112,7 @@ impl World {
         if self.run_until(LATE_REQUEST_MAX - TICK, has_offsets) {
             self.journal.report(Violation::Reordered, "a commit has overtaken an earlier one".to_owned());
         }
-        self.await_all();
-        self.judge_rest();
+        self.await_success(id);
     }
 
     /// Writes a batch, and moves the source's log start offset behind it.
@@ -127,12 +126,16 @@ impl World {
     fn move_from(&mut self, side: Side) {
         self.source = side;
         let id = self.launch(Action::Run, None);
+        self.await_success(id);
+        self.use_target();
+    }
+
+    fn await_success(&mut self, id: usize) {
         self.await_all();
         if let Some(exit) = self.processes[id].exit.as_ref().filter(|exit| **exit != Exit::Success) {
             self.journal.report(Violation::Refusal, format!("p{id} ends with {exit:?}"));
         }
         self.judge_rest();
-        self.use_target();
     }
 
     /// Runs a command until it meets this fault. A story must not pass without its race.

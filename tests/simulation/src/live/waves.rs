@@ -102,7 +102,7 @@ impl World {
     pub(crate) fn interrupt_return(&mut self) {
         self.pass(OBSERVATION);
         if ![Wave::Readers, Wave::Payments].into_iter().all(|wave| self.move_calmly(wave)) {
-            return;
+            return self.journal.report(Violation::MissedTrap, "the first waves have not moved".to_owned());
         }
         self.source = Side::New;
         let id = self.launch_wave(Wave::Back(2));
@@ -119,7 +119,9 @@ impl World {
         }
         for (source, wave) in [(Side::New, Wave::Back(2)), (Side::Old, Wave::Orders(false))] {
             self.source = source;
-            self.move_calmly(wave);
+            if !self.move_calmly(wave) {
+                return self.journal.report(Violation::Refusal, format!("{wave:?} has not moved"));
+            }
         }
         self.judge_rest();
         self.check_clients();

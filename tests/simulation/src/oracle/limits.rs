@@ -2,6 +2,8 @@
 //! command's last check and the response to its request.
 
 use super::Violation;
+use crate::applications::TOPICS;
+use crate::journal::Finding;
 use crate::kafka::Side;
 use crate::process::{Action, Exit};
 use crate::system::Ms;
@@ -22,13 +24,19 @@ impl World {
     pub(crate) fn excuse_limits(&mut self) {
         let has_late_acl =
             self.processes.iter().any(|one| one.sent_late.iter().any(|kind| kind == "CreateAcls"));
-        let is_reported = self.processes.iter().any(|one| {
-            matches!(&one.exit, Some(Exit::Failure(text)) if text.contains("has restored") && text.contains("User:reader"))
-        });
+        let is_reported = |found: &Finding| {
+            let Some(topic) = TOPICS.iter().find(|topic| found.text.contains(*topic)) else { return false };
+            let acl = format!("User:reader from * on topic {topic}");
+            self.processes.iter().any(|one| {
+                matches!(&one.exit, Some(Exit::Failure(text)) if text.contains("has restored") && text.contains(&acl))
+            })
+        };
         if self
             .journal
             .finding
-            .take_if(|found| found.violation == Violation::RestoredAcl && (has_late_acl || is_reported))
+            .take_if(|found| {
+                found.violation == Violation::RestoredAcl && (has_late_acl || is_reported(found))
+            })
             .is_some()
         {
             return self.journal.count("limits of Kafka: a copied ACL that was revoked".to_owned());
