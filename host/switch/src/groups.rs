@@ -127,7 +127,9 @@ impl<'a> MovedGroup<'a> {
     }
 
     async fn propose(self, step: u64, state: &State) -> anyhow::Result<bool> {
-        self.era.site.store.propose(&self.key("state"), step, state).await
+        let (store, register) = (&self.era.site.store, self.key("state"));
+        store.write_combined(store.replacement(&register, step, state)).await?;
+        store.is_current(&register, step, state)
     }
 
     async fn settle(self, gateway: &str, turns: &Semaphore) {

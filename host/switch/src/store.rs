@@ -23,6 +23,7 @@
 //!
 //! A [register](table::register) changes only by compare-and-set.
 
+mod combining;
 mod content;
 mod log_end;
 mod topic;
@@ -43,6 +44,7 @@ use verbatim_client::table::register::{Proposal, proposal_key, step_of};
 use verbatim_client::table::{self, Position};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
+use self::combining::Combiner;
 pub(crate) use self::content::{
     ACCEPTED, ANNOUNCED, Content, LAST_REPORTS, OTHER_ERA, REGISTRATIONS, STANDBY, is_rule,
 };
@@ -57,6 +59,7 @@ pub(crate) struct Store {
     reading: Cluster,
     /// Has its own connections, because a write waits for replicas and for quotas.
     writing: Cluster,
+    combiner: Combiner,
     is_prepared: AtomicBool,
     /// Locked while the topic is read. Has the time at which the last read began.
     read: tokio::sync::Mutex<Option<Instant>>,
@@ -74,8 +77,8 @@ pub(crate) struct Current<T> {
 impl Store {
     pub(crate) fn new(config: &ClusterConfig) -> Self {
         let [reading, writing] = [config; 2].map(|config| Cluster::new(config.clone()));
-        let (is_prepared, read, content) = Default::default();
-        Self { reading, writing, is_prepared, read, content }
+        let (combiner, is_prepared, read, content) = Default::default();
+        Self { reading, writing, combiner, is_prepared, read, content }
     }
 
     /// Returns the topic as it was read last.
@@ -128,9 +131,22 @@ impl Store {
         if entries.is_empty() {
             return Ok(());
         }
-        let written = table::write_entries(&self.writing, &partition(), entries, BATCH_BYTES).await;
+        self.append(entries).await.map_err(|error| self.explained(&error))?;
+        self.sync().await
+    }
+
+    /// Does the same in one request with the records of concurrent callers. They may be split between two batches.
+    pub(crate) async fn write_combined(&self, entries: Vec<Entry>) -> anyhow::Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let written = self.combiner.write(entries, |all| async move { self.append(&all).await }).await;
         written.map_err(|error| self.explained(&error))?;
         self.sync().await
+    }
+
+    async fn append(&self, entries: &[Entry]) -> Result<(), ClusterError> {
+        table::write_entries(&self.writing, &partition(), entries, BATCH_BYTES).await
     }
 
     /// Returns true if the cluster denies this user the topic.
@@ -187,9 +203,22 @@ impl Store {
         step: u64,
         value: &T,
     ) -> anyhow::Result<bool> {
+        self.write(&self.replacement(register, step, value)).await?;
+        self.is_current(register, step, value)
+    }
+
+    /// Returns the records that propose the value of a step, and then delete the earlier steps.
+    pub(crate) fn replacement(&self, register: &str, step: u64, value: &impl Serialize) -> Vec<Entry> {
         let earlier = self.under(register).into_keys().filter(|key| step_of(register, key) < Some(step));
-        let proposal = proposal(register, step, value);
-        self.write(&Vec::from_iter([proposal].into_iter().chain(earlier.map(|key| (key, None))))).await?;
+        [proposal(register, step, value)].into_iter().chain(earlier.map(|key| (key, None))).collect()
+    }
+
+    pub(crate) fn is_current<T: DeserializeOwned + PartialEq>(
+        &self,
+        register: &str,
+        step: u64,
+        value: &T,
+    ) -> anyhow::Result<bool> {
         Ok(self
             .current::<T>(register)?
             .is_some_and(|current| current.step == step && current.value == *value))

@@ -21,6 +21,7 @@ const HEAD_START: Duration = Duration::from_secs(2);
 const TRY_MAX: Duration = Duration::from_secs(40);
 const TRIES_MAX: Duration = Duration::from_secs(60);
 const LOST: &str = "another gateway has taken over";
+const EXPIRED: &str = "the cluster has not stored the progress in time, so the gateway begins again";
 
 impl MovedGroup<'_> {
     /// Rebuilds the group, unless another gateway does.
@@ -41,7 +42,7 @@ impl MovedGroup<'_> {
             return Ok(());
         }
         let settled = tokio::select! {
-            settled = only_while(|| lock(&renewed).elapsed() < VALID, self.keep_trying()) => settled.context(LOST)?,
+            settled = only_while(|| lock(&renewed).elapsed() < VALID, self.keep_trying()) => settled.context(EXPIRED)?,
             lost = self.keep_claim(&claim, &renewed) => return lost,
         };
         let settled = State::Settled(settled);
@@ -52,7 +53,8 @@ impl MovedGroup<'_> {
 
     async fn keep_claim(self, claim: &State, renewed: &Mutex<Instant>) -> anyhow::Result<()> {
         loop {
-            sleep(RENEWED).await;
+            let due = *lock(renewed) + RENEWED;
+            sleep_until(due).await;
             let begun = Instant::now();
             ensure!(self.propose(self.step_after(claim)?, claim).await?, LOST);
             *lock(renewed) = begun;

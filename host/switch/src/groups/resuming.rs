@@ -61,7 +61,7 @@ impl Resuming<'_> {
         let Some(moved) = self.groups.iter().find(|moved| moved.group.id == group) else { return Ok(()) };
         let own = partitions.iter().filter(|partition| moved.earlier_end(partition).is_some());
         let entries = own.map(|partition| entry(moved.reset_key(partition), &self.reset(false)));
-        self.era.site.store.write(&Vec::from_iter(entries)).await
+        self.era.site.store.write_combined(Vec::from_iter(entries)).await
     }
 
     /// Notes that it asks for offsets of these partitions. Returns the ends from before the switch where that is an expected reset.
@@ -85,7 +85,7 @@ impl Resuming<'_> {
                 first.or_else(|| expected(true, REPEATED_WITHIN)).map(|(end, _)| (partition.clone(), end)),
             );
         }
-        store.write(&asked).await.map(|()| ends)
+        store.write_combined(asked).await.map(|()| ends)
     }
 
     fn reset(&self, has_asked: bool) -> Reset {

@@ -68,7 +68,7 @@ impl MovedGroup<'_> {
         let stored = entry(self.key(COMMITTED) + &member.id, &commits);
         lock(&self.era.commits).insert(stored.0.clone(), commits);
         // The coordinator has them, and the participant reports problems of the topic.
-        _ = self.era.site.store.write(&[stored]).await;
+        _ = self.era.site.store.write_combined(vec![stored]).await;
     }
 
     /// Lets the members join if none is left to wait for.
@@ -103,6 +103,6 @@ impl MovedGroup<'_> {
     }
 
     async fn mark(self, kind: &str, member: &Member) -> anyhow::Result<()> {
-        self.era.site.store.write(&[entry(self.key(kind) + &member.id, &true)]).await
+        self.era.site.store.write_combined(vec![entry(self.key(kind) + &member.id, &true)]).await
     }
 }
