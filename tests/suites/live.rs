@@ -9,6 +9,7 @@ mod kept;
 mod kubernetes;
 mod ledger;
 mod libraries;
+mod lookups;
 mod lost_cluster;
 mod one_port;
 mod producers;

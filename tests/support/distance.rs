@@ -1,5 +1,8 @@
 //! A long line to a broker, which adds a round-trip time to every connection without limiting its throughput.
 
+mod counting;
+
+use self::counting::{Counter, Counts};
 use crate::kafka::Kafka;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,6 +12,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep_until};
+use verbatim_protocol::ApiKey;
 
 /// A line that begins at a free loopback port. Dropping it closes all connections.
 #[derive(Debug)]
@@ -16,6 +20,7 @@ pub struct Line {
     listener: Arc<TcpListener>,
     address: SocketAddr,
     round_trip: Duration,
+    counts: Counts,
     runtime: Runtime,
 }
 
@@ -27,7 +32,7 @@ impl Line {
     pub fn bind(round_trip: Duration) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = Arc::new(runtime.block_on(TcpListener::bind("127.0.0.1:0"))?);
-        Ok(Self { address: listener.local_addr()?, listener, round_trip, runtime })
+        Ok(Self { address: listener.local_addr()?, listener, round_trip, counts: Counts::default(), runtime })
     }
 
     /// Starts a broker with these settings, which has this line to a second listener. Returns `None` if Kafka is missing.
@@ -52,29 +57,50 @@ impl Line {
 
     /// Forwards all connections to this broker.
     pub fn forward_to(&self, broker: SocketAddr) {
-        self.runtime.spawn(relay_all(Arc::clone(&self.listener), broker, self.round_trip));
+        self.runtime.spawn(relay_all(
+            Arc::clone(&self.listener),
+            broker,
+            self.round_trip,
+            self.counts.clone(),
+        ));
+    }
+
+    /// Returns the number of this API's requests so far. It means nothing with TLS.
+    pub fn requests(&self, key: ApiKey) -> usize {
+        self.counts.of(key.number())
     }
 }
 
-async fn relay_all(listener: Arc<TcpListener>, broker: SocketAddr, rtt: Duration) -> std::io::Result<()> {
+async fn relay_all(
+    listener: Arc<TcpListener>,
+    broker: SocketAddr,
+    rtt: Duration,
+    counts: Counts,
+) -> std::io::Result<()> {
     loop {
         let (client, _) = listener.accept().await?;
         let Ok(server) = TcpStream::connect(broker).await else { continue };
         client.set_nodelay(true).and(server.set_nodelay(true))?;
         let (client, server) = (client.into_split(), server.into_split());
-        tokio::spawn(delay(client.0, server.1, rtt / 2));
-        tokio::spawn(delay(server.0, client.1, rtt / 2));
+        tokio::spawn(delay(client.0, server.1, rtt / 2, Some(counts.counter())));
+        tokio::spawn(delay(server.0, client.1, rtt / 2, None));
     }
 }
 
 /// Forwards each byte after a fixed time.
-async fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, time: Duration) -> std::io::Result<()> {
+async fn delay(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    time: Duration,
+    mut counter: Option<Counter>,
+) -> std::io::Result<()> {
     let (sender, mut line) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            if sender.send((Instant::now() + time, buffer.get(..count).unwrap_or_default().to_vec())).is_err()
-            {
+            let bytes = buffer.get(..count).unwrap_or_default();
+            counter.iter_mut().for_each(|counter| counter.read(bytes));
+            if sender.send((Instant::now() + time, bytes.to_vec())).is_err() {
                 break;
             }
         }

@@ -1,15 +1,23 @@
 //! What the leaders have shown about the producers that continue after a switch.
 
+mod lookups;
+
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
 use verbatim_switch::Eras;
 
+use self::lookups::Lookups;
+
 #[derive(Default)]
-pub(crate) struct Continued(Mutex<BTreeMap<Key, Progress>>);
+pub(crate) struct Continued {
+    progress: Mutex<BTreeMap<Key, Progress>>,
+    /// By era and leader.
+    lookups: Mutex<BTreeMap<(u16, i32), Arc<Lookups>>>,
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
@@ -30,17 +38,18 @@ pub(crate) enum Progress {
 
 impl Continued {
     pub(crate) fn get(&self, key: &Key) -> Option<Progress> {
-        self.lock().get(key).copied()
+        lock(&self.progress).get(key).copied()
     }
 
     pub(crate) fn advance(&self, key: Key, progress: Progress) {
-        self.lock().entry(key).and_modify(|known| *known = progress.max(*known)).or_insert(progress);
+        lock(&self.progress).entry(key).and_modify(|known| *known = progress.max(*known)).or_insert(progress);
     }
 
     /// Forgets the eras that have ended.
     pub(crate) fn keep_only(&self, eras: &Eras) {
         let has_ended = |number| number <= eras.latest() && eras.all().all(|era| era.number != number);
-        self.lock().retain(|key, _| !has_ended(key.era));
+        lock(&self.progress).retain(|key, _| !has_ended(key.era));
+        lock(&self.lookups).retain(|(era, _), _| !has_ended(*era));
     }
 
     /// Returns the time for which a first batch has been awaited, from now on unless it already is.
@@ -51,8 +60,8 @@ impl Continued {
         self.advance(key, Progress::Awaited(Instant::now()));
         Duration::ZERO
     }
+}
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

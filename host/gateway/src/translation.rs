@@ -17,6 +17,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use verbatim_client::cluster::{Broker, Partition};
 use verbatim_net::server::relay::Requests;
+use verbatim_protocol::messages::FindCoordinatorRequest;
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 use verbatim_protocol::shape::fields::{Fields, Shapes};
 use verbatim_protocol::shape::transactions::{
@@ -30,6 +31,8 @@ use crate::shared::Shared;
 use crate::upstream::pool::{Coordinated, Pool};
 
 const TELEMETRY: [i16; 2] = [71, 72];
+/// The last version with a single key.
+const FIND_COORDINATOR_VERSION: i16 = 3;
 
 /// The APIs whose responses the gateway awaits, because it may have to ask again or to answer in the coordinator's place.
 pub(crate) const COORDINATED: [i16; 12] = [
@@ -103,7 +106,7 @@ impl Exchange<'_, '_> {
         else {
             return Ok(response);
         };
-        let found = self.era.site.coordinator(subject.0, &subject.1).await.filter(|id| *id != asked.id);
+        let found = self.find_coordinator(&asked, &subject).await?.filter(|id| *id != asked.id);
         match found.and_then(|id| self.shared.brokers.running(self.shared.side(self.era).role, id)) {
             Some(broker) if self.pool.to(&broker).await.is_ok() => {
                 self.pool.set_coordinator(subject, broker.clone());
@@ -111,6 +114,18 @@ impl Exchange<'_, '_> {
             }
             _ => Ok(response),
         }
+    }
+
+    /// Uses the client's own connection, because all clients ask at once after a switch.
+    async fn find_coordinator(
+        &mut self,
+        broker: &Broker,
+        (kind, key): &Coordinated,
+    ) -> anyhow::Result<Option<i32>> {
+        let request =
+            FindCoordinatorRequest::default().with_key_type(*kind as i8).with_key(key.clone().into());
+        let found = self.pool.to(broker).await?.look_up(FIND_COORDINATOR_VERSION, request).await?;
+        Ok((found.error_code == 0).then_some(found.node_id.0))
     }
 
     async fn ask_at(&mut self, broker: &Broker, frame: Bytes, delay: Duration) -> anyhow::Result<Fields> {
@@ -155,13 +170,13 @@ fn replace_errors(response: &mut Fields, old: &[i16], new: i16) {
 /// Returns a number of each partition, in the order of the message.
 fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
     let (mut topic, mut index, mut all) = ("", 0, Vec::new());
-    for field in message.all(&[field::NAME, field::PARTITION_INDEX, name]) {
+    for field in message.all(&[field::NAME, field::INDEX, field::PARTITION_INDEX, name]) {
         match field.name {
             // A longer name is invalid, and would be copied for each partition.
             field::NAME => {
                 topic = Some(field.text()).filter(|name| name.len() <= u8::MAX.into()).unwrap_or_default()
             }
-            field::PARTITION_INDEX => index = field.number().try_into().unwrap_or(-1),
+            field::INDEX | field::PARTITION_INDEX => index = field.number().try_into().unwrap_or(-1),
             _ => all.push((Partition { topic: topic.to_owned(), index }, field.number())),
         }
     }

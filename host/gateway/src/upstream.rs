@@ -14,6 +14,7 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Broker;
 use verbatim_net::client::{Channel, ClientError, Security};
 use verbatim_net::{Reader, Writer};
+use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -97,6 +98,17 @@ impl<'a> Upstream<'a> {
             .await
     }
 
+    /// Makes a request of the gateway with the client's login. It waits behind no request for another client.
+    pub(crate) async fn look_up<R: RequestBody>(
+        &mut self,
+        version: i16,
+        request: R,
+    ) -> Result<R::Response, ClientError> {
+        let frame = own_frame(version, &request)?.slice(LENGTH_BYTES..);
+        let response = self.ask(frame, Duration::ZERO).await?;
+        Ok(response::decode::<R>(version, response, Limits::RESPONSE)?)
+    }
+
     async fn write(&mut self, mut frame: impl Buf) -> Result<(), ClientError> {
         within("progress of a request", WRITE_MAX, async {
             self.writer.write_all_buf(&mut frame).await.map_err(closed)?;
@@ -121,9 +133,7 @@ impl<'a> Upstream<'a> {
     }
 
     async fn call<R: RequestBody>(&mut self, request: R) -> Result<R::Response, ClientError> {
-        let frame = api::encode_with(R::KEY, SASL_VERSION, 0, Some("verbatim-gateway"), &|out| {
-            request.encode_body(SASL_VERSION, out)
-        })?;
+        let frame = own_frame(SASL_VERSION, &request)?;
         Ok(response::decode::<R>(SASL_VERSION, self.exchange(frame).await?, Limits::RESPONSE)?)
     }
 }
@@ -150,6 +160,10 @@ impl Channel for Upstream<'_> {
     ) -> BoxFuture<'_, Result<SaslAuthenticateResponse, ClientError>> {
         Box::pin(self.call(request))
     }
+}
+
+fn own_frame<R: RequestBody>(version: i16, request: &R) -> Result<Bytes, api::EncodeError> {
+    api::encode_with(R::KEY, version, 0, Some("verbatim-gateway"), &|out| request.encode_body(version, out))
 }
 
 async fn first_response(reader: &mut Reader) -> Option<Bytes> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use verbatim_client::cluster::Partition;
 
 use crate::era::Era;
-use crate::handover::{Identity, NextSequence, Transactor};
+use crate::handover::{Identity, NextSequence, Sequences, Transactor};
 use crate::lock;
 use crate::mutant::Mutant;
 use crate::producer_ids::{self, ASSIGNED_MAX, is_carried};
@@ -54,14 +54,25 @@ impl Era {
         client: Identity,
         of: &Partition,
     ) -> Option<NextSequence> {
-        let latest;
-        let sequences = if transactional_id.is_empty() {
-            self.handover.sequences.get(&client.id)?
-        } else {
-            latest = self.transactor(transactional_id).filter(|latest| latest.at_client == client)?;
-            &latest.sequences
-        };
-        sequences.get(&of.topic)?.get(&of.index).copied()
+        self.with_sequences(transactional_id, client, |all| all.get(&of.topic)?.get(&of.index).copied())
+    }
+
+    /// Returns the partitions of a topic in which such a producer has a sequence.
+    pub fn continued_partitions(&self, transactional_id: &str, client: Identity, topic: &str) -> Vec<i32> {
+        self.with_sequences(transactional_id, client, |all| Some(all.get(topic)?.keys().copied().collect()))
+            .unwrap_or_default()
+    }
+
+    fn with_sequences<T>(
+        &self,
+        transactional_id: &str,
+        client: Identity,
+        read: impl FnOnce(&Sequences) -> Option<T>,
+    ) -> Option<T> {
+        match transactional_id {
+            "" => read(self.handover.sequences.get(&client.id)?),
+            id => read(&self.transactor(id).filter(|latest| latest.at_client == client)?.sequences),
+        }
     }
 
     /// Returns true if the later instances of a transactional id know this id of the cluster unchanged.

@@ -75,11 +75,6 @@ impl Site {
         Ok(())
     }
 
-    pub async fn coordinator(&self, kind: KeyType, key: &str) -> Option<i32> {
-        let found = find_coordinators(&self.cluster, kind, &[key.to_owned()]).await.ok()?.pop()?;
-        (found.error_code == 0).then_some(found.node_id.0)
-    }
-
     /// Returns these transactional ids by their coordinators.
     pub(crate) async fn by_coordinator(&self, ids: &[String]) -> anyhow::Result<BTreeMap<i32, Vec<String>>> {
         let mut by_node = BTreeMap::<_, Vec<_>>::new();

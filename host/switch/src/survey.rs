@@ -1,18 +1,16 @@
 //! Reads the producers, transactions and group members of a cluster.
 
 mod members;
+mod producers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::ensure;
 use futures_util::future::try_join_all;
 use verbatim_client::cluster::{Partition, Producer, TopicInfo, Topics};
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::clock::now_ms;
-use verbatim_protocol::messages::describe_producers_request::TopicRequest;
 use verbatim_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName,
-    TransactionalId,
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
 };
 use verbatim_protocol::shape::transactions::{DESCRIBE_TRANSACTIONS, DESCRIBED};
 
@@ -177,54 +175,6 @@ impl Site {
             Ok((one.transactional_id.to_string(), found))
         });
         found.collect()
-    }
-
-    async fn producers(&self, topics: &[TopicInfo]) -> anyhow::Result<Vec<(Partition, Producer)>> {
-        let mut by_leader = BTreeMap::<i32, BTreeMap<String, Vec<i32>>>::new();
-        for topic in topics {
-            for info in &topic.partitions {
-                by_leader
-                    .entry(info.leader)
-                    .or_default()
-                    .entry(topic.name.clone())
-                    .or_default()
-                    .push(info.index);
-            }
-        }
-        let asked = by_leader.into_iter().map(|(leader, topics)| async move {
-            let topics = topics.into_iter().map(|(name, all)| {
-                TopicRequest::default().with_name(TopicName(name.into())).with_partition_indexes(all)
-            });
-            let request = DescribeProducersRequest::default().with_topics(topics.collect());
-            self.cluster.call_broker(leader, "DescribeProducers", 0, &request, |_| 0).await
-        });
-        let (mut all, mut answered) = (Vec::new(), BTreeSet::new());
-        for topic in
-            self.with_address(try_join_all(asked).await)?.into_iter().flat_map(|response| response.topics)
-        {
-            for found in topic.partitions {
-                let partition = Partition { topic: topic.name.to_string(), index: found.partition_index };
-                self.accepted(found.error_code, "producers of", &partition.to_string())?;
-                let producers = found.active_producers.iter().map(|one| Producer {
-                    id: one.producer_id.0,
-                    epoch: one.producer_epoch,
-                    last_sequence: one.last_sequence,
-                    last_timestamp: one.last_timestamp,
-                    coordinator_epoch: one.coordinator_epoch,
-                    transaction_start: one.current_txn_start_offset,
-                });
-                all.extend(producers.map(|producer| (partition.clone(), producer)));
-                answered.insert(partition);
-            }
-        }
-        // Without the sequences of a partition, a retry would be stored twice.
-        let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        ensure!(
-            answered.len() == partitions,
-            "{} has not described the producers of all partitions",
-            self.address()
-        );
-        Ok(all)
     }
 }
 

@@ -347,6 +347,7 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         withheld: None,
         positions: None,
         written: Default::default(),
+        first_batches: Vec::new(),
         sequences: Default::default(),
         enlarged: Default::default(),
         era,

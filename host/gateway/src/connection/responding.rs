@@ -247,6 +247,7 @@ impl<'a> Responder<'a> {
         };
         match ApiKey::from_number(request.key) {
             Some(ApiKey::Produce) => {
+                translation::producers::note_stored(shared, &request.first_batches, response);
                 uses::note_write(usage, &request.application, response, request.producer)
             }
             Some(ApiKey::Fetch) => self.fetched.note(usage, &request.application, response, check_side),

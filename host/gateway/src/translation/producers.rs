@@ -6,6 +6,7 @@
 mod earlier;
 mod place;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -16,11 +17,14 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::produce_request::PartitionProduceData;
 use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, TopicName};
+use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::Era;
 use verbatim_switch::mutant::Mutant;
 
 use self::place::{Batch, Place};
-use crate::continued::Progress;
+use super::by_partition;
+use crate::continued::{Key, Progress};
+use crate::field;
 use crate::produce::retries::distance;
 use crate::produce::{Answer, Refused};
 use crate::shared::Shared;
@@ -36,14 +40,15 @@ pub(crate) fn id(request: &ProduceRequest) -> Option<i64> {
     Some(header(request.topic_data.first()?.partition_data.first()?)?.producer_id)
 }
 
-/// Gives the batches their headers for the cluster, and takes out those that the gateway answers.
+/// Gives the batches their headers for the cluster, and takes out those that the gateway answers. Returns the keys of the
+/// batches that are their producers' first after the switch.
 pub(crate) async fn translate(
     shared: &Shared,
     era: &Era,
     request: &mut ProduceRequest,
     pool: &mut Pool<'_>,
     refused: &mut Refused,
-) {
+) -> Vec<Key> {
     let (name, mut batches) = (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
     for topic in &mut request.topic_data {
         for data in &mut topic.partition_data {
@@ -55,7 +60,10 @@ pub(crate) async fn translate(
     }
     if batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch)) {
         pool.catch_up().await;
+        Box::pin(look_up_unseen(shared, era, name, batches.iter().map(|(batch, ..)| batch).collect())).await;
     }
+    let first = batches.iter().filter(|(batch, ..)| batch.place == Place::First);
+    let first = first.map(|(batch, ..)| batch.key(era)).collect();
     let answers = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
     let answers: Vec<_> = stream::iter(answers).buffered(CONCURRENT_MAX).collect().await;
     for ((batch, topic, data), answer) in batches.into_iter().zip(answers) {
@@ -65,6 +73,33 @@ pub(crate) async fn translate(
             None => data.records = Some(batch.rewrite(&records).unwrap_or(records)),
         }
     }
+    first
+}
+
+/// Notes which of these first batches the leader has acknowledged, so that the next ones need no lookup.
+///
+/// The response must still be the broker's own, without the gateway's answers.
+pub(crate) fn note_stored(shared: &Shared, first: &[Key], response: &Fields) {
+    if first.is_empty() {
+        return;
+    }
+    let codes = BTreeMap::from_iter(by_partition(response, field::ERROR_CODE));
+    for key in first.iter().filter(|key| codes.get(&key.partition) == Some(&0)) {
+        shared.continued.advance(key.clone(), Progress::Begun);
+    }
+}
+
+/// Looks up the later batches whose first batch this process has not seen.
+async fn look_up_unseen(shared: &Shared, era: &Era, transactional_id: &str, mut batches: Vec<&Batch>) {
+    let is_unseen = |key: &Key| shared.continued.get(key).is_none();
+    batches.retain(|batch| batch.place == Place::Later && is_unseen(&batch.key(era)));
+    let needed = batches.iter().map(|batch| batch.key(era)).collect();
+    // librdkafka sends a request for each partition, and each would wait for a lookup of its own.
+    let mut topics = BTreeSet::new();
+    batches.retain(|batch| topics.insert(&batch.partition.topic));
+    let likely = batches.iter().flat_map(|batch| batch.keys_of_topic(era, transactional_id));
+    let likely = likely.filter(is_unseen).collect();
+    shared.continued.look_up(era, needed, likely).await;
 }
 
 /// Returns true if the leader may judge a batch differently than the former one.

@@ -10,6 +10,7 @@ use verbatim_net::{Reader, Writer};
 use verbatim_protocol::Response;
 use verbatim_switch::{Era, Pass, Split};
 
+use crate::continued::Key;
 use crate::copies::Positions;
 use crate::detours::Detour;
 use crate::ends::BatchLengths;
@@ -51,6 +52,8 @@ pub(crate) struct Forwarded<'a> {
     /// They exist for a fetch whose response depends on the other cluster.
     pub(crate) positions: Option<Positions>,
     pub(crate) written: BatchLengths,
+    /// The batches that are their producers' first after a switch.
+    pub(crate) first_batches: Vec<Key>,
     pub(crate) sequences: Sequences,
     pub(crate) enlarged: Enlarged,
     pub(crate) era: Arc<Era>,

@@ -27,7 +27,7 @@ pub struct Plain {
     pub clusters: [Kafka; 2],
     /// Their addresses for the gateway and the command.
     addresses: [String; 2],
-    _lines: [Option<Line>; 2],
+    lines: [Option<Line>; 2],
     has_moved: bool,
 }
 
@@ -53,13 +53,18 @@ impl Plain {
         });
         let [source, target] = &addresses;
         let gateway = Gateway::start_fixed(source, &["--target", target])?;
-        Ok(Some(Self { gateway, clusters: [old, new], addresses, _lines: [near, far], has_moved: false }))
+        Ok(Some(Self { gateway, clusters: [old, new], addresses, lines: [near, far], has_moved: false }))
     }
 
     /// Returns the cluster that the applications use.
     pub fn active(&self) -> &Kafka {
         let [old, new] = &self.clusters;
         if self.has_moved { new } else { old }
+    }
+
+    /// Returns the line to that cluster, which must be distant.
+    pub fn active_line(&self) -> anyhow::Result<&Line> {
+        self.lines.get(usize::from(self.has_moved)).and_then(Option::as_ref).context("the cluster is near")
     }
 
     /// Starts a migration of all topics to the other cluster, which logs its steps.

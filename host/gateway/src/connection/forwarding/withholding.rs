@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use verbatim_net::server::relay::{Closed, Frame};
 use verbatim_protocol::frame::LENGTH_BYTES;
@@ -10,8 +9,7 @@ use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::request::Decoded;
-use verbatim_protocol::shape::Limits;
-use verbatim_protocol::{ApiKey, ErrorCode, Response, request, response};
+use verbatim_protocol::{ApiKey, ErrorCode, Response, request};
 use verbatim_switch::{Era, Operation, Stayed};
 
 use super::{Forwarder, upstream};
@@ -156,11 +154,7 @@ impl<'a> Forwarder<'a> {
         let asked = MetadataRequest::default()
             .with_topics(Some(asked.collect()))
             .with_allow_auto_topic_creation(false);
-        let frame = request::encode(METADATA_VERSION, 0, Some("verbatim-gateway"), &asked.into())
-            .map_err(Closed::because)?;
         let broker = self.session.at_home(era).await.map_err(upstream)?;
-        let frame = broker.ask(frame.slice(LENGTH_BYTES..), Duration::ZERO).await.map_err(upstream)?;
-        response::decode::<MetadataRequest>(METADATA_VERSION, frame, Limits::RESPONSE)
-            .map_err(Closed::because)
+        broker.look_up(METADATA_VERSION, asked).await.map_err(upstream)
     }
 }

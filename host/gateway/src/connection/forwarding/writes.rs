@@ -18,6 +18,7 @@ use verbatim_protocol::request::{Decoded, RequestHead};
 use verbatim_switch::{Effect, Era, Pass};
 
 use super::{Forwarder, admit, forwarded, upstream};
+use crate::continued::Key;
 use crate::ends::BatchLengths;
 use crate::leaders::Leaders;
 use crate::produce::{self, Judged, Refused};
@@ -52,7 +53,7 @@ impl<'a> Forwarder<'a> {
             Some(split) => Box::pin(self.refuse_foreign_writes(split, &mut request)).await?,
             None => Refused::default(),
         };
-        self.translate_producers(&era, &mut request, &mut refused).await?;
+        sent.first_batches = self.translate_producers(&era, &mut request, &mut refused).await?;
         let judged = produce::judge(self.shared, &era, rules, request, frame.version, refused).await;
         let mut judged = judged.map_err(Closed::because)?;
         self.unforwarded.withhold(&mut judged);
@@ -75,12 +76,12 @@ impl<'a> Forwarder<'a> {
         era: &Arc<Era>,
         request: &mut ProduceRequest,
         refused: &mut Refused,
-    ) -> Result<(), Closed> {
+    ) -> Result<Vec<Key>, Closed> {
         let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
-        if era.number > 0 {
-            Box::pin(producers::translate(shared, era, request, pool, refused)).await;
+        if era.number == 0 {
+            return Ok(Vec::new());
         }
-        Ok(())
+        Ok(Box::pin(producers::translate(shared, era, request, pool, refused)).await)
     }
 
     async fn send_write(

@@ -1,0 +1,78 @@
+//! Finds the producers whose first batches have passed another gateway, or this one before its restart.
+//!
+//! A broker answers the requests of one connection in turn. With a request for each producer and partition, the last write would
+//! wait for thousands of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+use verbatim_switch::Era;
+
+use super::{Continued, Key, Progress, lock};
+
+/// A little longer than the time limit of a request, so that the connection to a silent broker is given up first.
+const WAIT_MAX: Duration = Duration::from_secs(6);
+
+/// The lookups at one leader. Those that arrive during a request share the next one.
+#[derive(Default)]
+pub(super) struct Lookups {
+    wanted: Mutex<BTreeSet<Key>>,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Continued {
+    /// Notes which of the `needed` keys their leaders know, and asks the same leaders for the `likely` ones. A failure changes nothing.
+    pub(crate) async fn look_up(&self, era: &Era, needed: BTreeSet<Key>, likely: BTreeSet<Key>) {
+        // A silent broker may no longer be the leader.
+        for refresh in [false, true] {
+            let round = async {
+                let needed = by_leader(era, &needed, refresh).await;
+                let mut likely = by_leader(era, &likely, false).await;
+                let asked = needed.into_iter().map(|(leader, mut keys)| {
+                    keys.extend(likely.remove(&leader).unwrap_or_default());
+                    self.look_up_at(era, leader, keys)
+                });
+                join_all(Vec::from_iter(asked)).await
+            };
+            if timeout(WAIT_MAX, round).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn look_up_at(&self, era: &Era, leader: i32, keys: BTreeSet<Key>) {
+        let lookups = Arc::clone(lock(&self.lookups).entry((era.number, leader)).or_default());
+        lock(&lookups.wanted).extend(keys.iter().cloned());
+        let _turn = lookups.turn.lock().await;
+        if lock(&lookups.wanted).is_disjoint(&keys) {
+            return;
+        }
+        let keys = std::mem::take(&mut *lock(&lookups.wanted));
+        let partitions = BTreeSet::from_iter(keys.iter().map(|key| key.partition.clone()));
+        let described = era.site.producers_at(leader, Vec::from_iter(partitions)).await.unwrap_or_default();
+        for (partition, (_, producers)) in described.into_iter().filter(|(_, (code, _))| *code == 0) {
+            let mut key = Key { era: era.number, producer: -1, partition };
+            for producer in producers {
+                key.producer = producer.id;
+                if keys.contains(&key) {
+                    self.advance(key.clone(), Progress::Begun);
+                }
+            }
+        }
+    }
+}
+
+async fn by_leader(era: &Era, keys: &BTreeSet<Key>, refresh: bool) -> BTreeMap<i32, BTreeSet<Key>> {
+    let found = keys.iter().cloned().map(|key| async move {
+        let leader = era.site.cluster.partition(&key.partition, refresh).await.ok()?.leader;
+        (leader >= 0).then_some((leader, key))
+    });
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for (leader, key) in join_all(Vec::from_iter(found)).await.into_iter().flatten() {
+        all.entry(leader).or_default().insert(key);
+    }
+    all
+}
