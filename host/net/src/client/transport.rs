@@ -1,5 +1,7 @@
 //! Opens connections, with TLS if it is configured.
 
+mod connecting;
+
 use std::io;
 use std::sync::OnceLock;
 
@@ -31,7 +33,7 @@ pub(super) async fn open(address: &str, tls: Option<&Tls>) -> Result<(Reader, Wr
     if let Some(dial) = DIAL.get() {
         return dial(address).map_err(ClientError::Connect);
     }
-    let stream = TcpStream::connect(address).await.map_err(ClientError::Connect)?;
+    let stream = Box::pin(connecting::connect(address)).await.map_err(ClientError::Connect)?;
     stream.set_nodelay(true).map_err(ClientError::Connect)?;
     let Some(tls) = tls else {
         let (reader, writer) = stream.into_split();
