@@ -15,6 +15,8 @@ use super::{Continued, Key, Progress, lock};
 
 /// A little longer than the time limit of a request, so that the connection to a silent broker is given up first.
 const WAIT_MAX: Duration = Duration::from_secs(6);
+/// The first round may ask a former leader, or share the request of a caller that is dropped.
+const ROUNDS: usize = 2;
 
 /// The lookups at one leader. Those that arrive during a request share the next one.
 #[derive(Default)]
@@ -25,22 +27,24 @@ pub(super) struct Lookups {
 
 impl Continued {
     /// Notes which of the `needed` keys their leaders know, and asks the same leaders for the `likely` ones. A failure changes nothing.
-    pub(crate) async fn look_up(&self, era: &Era, needed: BTreeSet<Key>, likely: BTreeSet<Key>) {
-        // A silent broker may no longer be the leader.
-        for refresh in [false, true] {
-            let round = async {
-                let needed = by_leader(era, &needed, refresh).await;
-                let mut likely = by_leader(era, &likely, false).await;
-                let asked = needed.into_iter().map(|(leader, mut keys)| {
-                    keys.extend(likely.remove(&leader).unwrap_or_default());
-                    self.look_up_at(era, leader, keys)
-                });
-                join_all(Vec::from_iter(asked)).await
-            };
-            if timeout(WAIT_MAX, round).await.is_ok() {
+    pub(crate) async fn look_up(&self, era: &Era, mut needed: BTreeSet<Key>, likely: BTreeSet<Key>) {
+        for _ in 0..ROUNDS {
+            _ = timeout(WAIT_MAX, self.look_up_once(era, &needed, &likely)).await;
+            needed.retain(|key| self.get(key) < Some(Progress::Begun));
+            if needed.is_empty() {
                 return;
             }
+            _ = timeout(WAIT_MAX, by_leader(era, &needed, true)).await;
         }
+    }
+
+    async fn look_up_once(&self, era: &Era, needed: &BTreeSet<Key>, likely: &BTreeSet<Key>) {
+        let (needed, mut likely) = (by_leader(era, needed, false).await, by_leader(era, likely, false).await);
+        let asked = needed.into_iter().map(|(leader, mut keys)| {
+            keys.extend(likely.remove(&leader).unwrap_or_default());
+            self.look_up_at(era, leader, keys)
+        });
+        join_all(Vec::from_iter(asked)).await;
     }
 
     async fn look_up_at(&self, era: &Era, leader: i32, keys: BTreeSet<Key>) {
