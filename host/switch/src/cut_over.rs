@@ -12,6 +12,7 @@ mod holding;
 mod next_handover;
 mod obstacles;
 mod preparing;
+mod suspending;
 mod wave;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::try_join_all;
 use verbatim_client::cluster::{Cluster, ClusterError};
 use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::find_coordinator_response::Coordinator;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{GroupId, HeartbeatRequest, MetadataRequest, TopicName};
 
@@ -13,6 +15,8 @@ use crate::coordinators::{KeyType, find_coordinators};
 pub(crate) const READ: (&str, u32) = ("Read", 3);
 pub(crate) const WRITE: (&str, u32) = ("Write", 4);
 pub(crate) const DESCRIBE: (&str, u32) = ("Describe", 8);
+/// The number of groups that are checked at a time.
+const HEARTBEATS_MAX: usize = 16;
 
 pub(crate) async fn denied_topics(
     user: &Cluster,
@@ -41,17 +45,19 @@ pub(crate) async fn denied_topics(
 /// Sends a heartbeat without a member for each group. Any broker checks the permission first.
 pub(crate) async fn denied_groups(user: &Cluster, groups: &[String]) -> Result<Vec<String>, ClusterError> {
     let mut all = Vec::new();
-    for found in find_coordinators(user, KeyType::Group, groups).await? {
-        let request = HeartbeatRequest::default().with_group_id(GroupId(found.key.clone()));
-        let code = if found.error_code == 0 {
-            user.call_any("Heartbeat", 0, &request, |_| 0).await?.error_code
-        } else {
-            found.error_code
-        };
-        all.extend(
-            (code == ErrorCode::GroupAuthorizationFailed.number())
-                .then(|| format!("Read on the group {}", found.key)),
-        );
+    for some in find_coordinators(user, KeyType::Group, groups).await?.chunks(HEARTBEATS_MAX) {
+        let denials = try_join_all(Vec::from_iter(some.iter().map(|group| denial(user, group)))).await?;
+        all.extend(denials.into_iter().flatten());
     }
     Ok(all)
+}
+
+async fn denial(user: &Cluster, group: &Coordinator) -> Result<Option<String>, ClusterError> {
+    let request = HeartbeatRequest::default().with_group_id(GroupId(group.key.clone()));
+    let code = match group.error_code {
+        0 => user.call_any("Heartbeat", 0, &request, |_| 0).await?.error_code,
+        code => code,
+    };
+    Ok((code == ErrorCode::GroupAuthorizationFailed.number())
+        .then(|| format!("Read on the group {}", group.key)))
 }

@@ -14,9 +14,10 @@ use verbatim_client::cluster::Cluster;
 use verbatim_client::table::register::step_of;
 use verbatim_protocol::messages::{InitProducerIdRequest, TransactionalId};
 
-use super::{CutOver, next_handover};
+use super::suspending::whenever;
+use super::{CutOver, PATIENCE, next_handover};
 use crate::era::ERAS;
-use crate::gate::{PROVISIONAL, only_while};
+use crate::gate::PROVISIONAL;
 use crate::handover::Identity;
 use crate::leaving::Leaving;
 use crate::lock;
@@ -90,11 +91,12 @@ impl CutOver {
         }
         let confirmed = Mutex::new(Instant::now());
         self.own_route().await?;
-        let adopted = only_while(|| lock(&confirmed).elapsed() < PROVISIONAL, self.adopt(all));
+        let adopted = whenever(|| lock(&confirmed).elapsed() < PROVISIONAL, PATIENCE, self.adopt(all));
+        // In the other order, the many requests could use up the task's budget before each confirmation.
         tokio::select! {
             biased;
-            adopted = adopted => adopted.context("the source has not confirmed the attempt in time")?,
             Err(error) = self.keep_confirming(&confirmed, all.len()) => Err(error),
+            adopted = adopted => adopted.context("the source has not confirmed the attempt in time")?,
         }
     }
 

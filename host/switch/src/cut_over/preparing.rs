@@ -180,7 +180,7 @@ impl CutOver {
         route: &Route,
         scope: &Scope,
     ) -> anyhow::Result<Option<Obstacle>> {
-        let (leaving, busy) = (self.leaving(route)?, self.busy(route)?);
+        let (leaving, busy) = (self.leaving(route)?, self.await_drained(route).await?);
         let (found, survey) = self.examine(&leaving, route, &self.reports(route)?, scope).await?;
         if !found.problems.is_empty() {
             return Ok(Some(Obstacle::Lasting(found.problems.join("; "))));
@@ -192,6 +192,18 @@ impl CutOver {
         lock(&self.progress).route.attempt.hold_ms = found.hold(self.hold).as_millis().try_into()?;
         self.copy_records().await?;
         self.hand_over_idle(&leaving, &survey).await.map(|()| None)
+    }
+
+    /// Gives the requests from before this step a moment to end, and describes the gateways that still wait for some.
+    ///
+    /// A busy gateway's first report is rarely drained, and a large cluster is examined for so long that the next try has a new step.
+    async fn await_drained(&self, route: &Route) -> anyhow::Result<Option<String>> {
+        let begun = Instant::now();
+        while self.busy(route)?.is_some() && begun.elapsed() < ANSWER_AGE_MAX {
+            sleep(PAUSE).await;
+            self.own_route().await?;
+        }
+        self.busy(route)
     }
 
     async fn seek_gap(&self, route: &Route, scope: &Scope) -> anyhow::Result<Option<Obstacle>> {
