@@ -13,11 +13,11 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 use verbatim_batch::Header;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, Producer};
-use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::produce_request::PartitionProduceData;
 use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, TopicName};
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::Era;
 use verbatim_switch::mutant::Mutant;
 
@@ -171,7 +171,7 @@ async fn topic_id(cluster: &Cluster, partition: &Partition) -> Result<u128, Clus
         let found = response.topics.pop().ok_or(ErrorCode::RequestTimedOut.number())?;
         if found.error_code == 0 { Ok(found.topic_id.as_u128()) } else { Err(found.error_code) }
     };
-    cluster.call_leader("Metadata", partition, 4, |_, _| request.clone(), read).await
+    cluster.call_leader(ApiKey::Metadata.name(), partition, 4, |_, _| request.clone(), read).await
 }
 
 fn header(data: &PartitionProduceData) -> Option<Header> {

@@ -9,7 +9,7 @@ use crate::gate::only_while;
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// Like [`only_while`], but gives up only after waiting for `patience` at a stretch.
+/// Does the same as [`only_while`], but gives up only after waiting for `patience` at a stretch.
 pub(super) async fn whenever<T>(
     is_allowed: impl Fn() -> bool,
     patience: Duration,
