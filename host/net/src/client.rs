@@ -21,6 +21,7 @@ mod oauth;
 mod quoted;
 mod readings;
 mod registry;
+mod salting;
 mod sasl;
 mod scram;
 mod security;

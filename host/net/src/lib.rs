@@ -9,6 +9,7 @@ pub mod backoff;
 pub mod client;
 mod former;
 mod properties;
+mod scram;
 pub mod server;
 mod tls;
 mod transport;

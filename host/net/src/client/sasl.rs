@@ -12,6 +12,7 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::config::SASLConfig;
+use rsasl::mechanisms::scram::properties::{Iterations, Salt, SaltedPassword};
 use rsasl::prelude::{Mechname, SASLClient, Session, SessionError};
 use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use verbatim_protocol::error::{ErrorCode, describe};
@@ -24,8 +25,10 @@ use super::failure::Failure;
 use super::kerberos::{self, Kerberos};
 use super::oauth::{Issuer, extensions};
 use super::quoted::short;
+use super::salting::{Inputs, Salting};
 use super::{Connection, diagnosis, scram};
 use crate::properties::{JAAS, Properties, PropertyError, Secret};
+use crate::scram::ScramMechanism;
 
 /// The supported mechanisms.
 const MECHANISMS: [&str; 6] =
@@ -40,6 +43,7 @@ const TOO_MANY_CONNECTS: &str = "too many connects";
 pub(super) struct Sasl {
     mechanism: &'static str,
     credentials: Credentials,
+    salting: Arc<Salting>,
     /// The same in the [former reading](Properties::former), if its password differs.
     pub(super) former: Option<Arc<Self>>,
     /// True if the last successful login has needed that one.
@@ -126,6 +130,7 @@ impl Sasl {
         let with = |credentials, former| Self {
             mechanism,
             credentials,
+            salting: Arc::default(),
             former,
             needs_former: AtomicBool::new(false),
         };
@@ -138,6 +143,7 @@ impl Sasl {
         Self {
             mechanism,
             credentials: Credentials::Presented(message),
+            salting: Arc::default(),
             former: None,
             needs_former: AtomicBool::new(false),
         }
@@ -312,7 +318,8 @@ impl Sasl {
     }
 
     fn session(&self, shown: PresentedCredentials) -> Result<Session, String> {
-        let config = SASLConfig::builder().with_default_mechanisms().with_callback(shown);
+        let callback = Callback { mechanism: self.mechanism, shown, salting: Arc::clone(&self.salting) };
+        let config = SASLConfig::builder().with_default_mechanisms().with_callback(callback);
         let client = SASLClient::new(config.map_err(|error| error.to_string())?);
         let name = Mechname::parse(self.mechanism.as_bytes()).map_err(|error| error.to_string())?;
         client.start_suggested([&name]).map_err(|error| error.to_string())
@@ -373,15 +380,44 @@ fn password(properties: &Properties) -> Result<PresentedCredentials, PropertyErr
     Ok(PresentedCredentials { user, secret, ..PresentedCredentials::default() })
 }
 
-impl SessionCallback for PresentedCredentials {
-    fn callback(&self, _: &SessionData, _: &Context, request: &mut Request<'_>) -> Result<(), SessionError> {
+/// Answers the questions of the library during one authentication.
+struct Callback {
+    mechanism: &'static str,
+    shown: PresentedCredentials,
+    salting: Arc<Salting>,
+}
+
+impl Callback {
+    fn salted(&self, context: &Context) -> Option<Vec<u8>> {
+        Some(self.salting.salted(Inputs {
+            mechanism: ScramMechanism::ALL.into_iter().find(|one| one.name() == self.mechanism)?,
+            password: self.shown.secret.clone(),
+            salt: context.get_ref::<Salt>()?.to_vec(),
+            iterations: (*context.get_ref::<Iterations>()?).try_into().ok()?,
+        }))
+    }
+}
+
+impl SessionCallback for Callback {
+    fn callback(
+        &self,
+        _: &SessionData,
+        context: &Context,
+        request: &mut Request<'_>,
+    ) -> Result<(), SessionError> {
+        if request.is::<SaltedPassword>()
+            && let Some(salted) = self.salted(context)
+        {
+            request.satisfy::<SaltedPassword>(&salted)?;
+        }
+        let PresentedCredentials { user, secret, extensions } = &self.shown;
         let extensions: Vec<_> =
-            self.extensions.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
+            extensions.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
         request
             .satisfy::<OAuthBearerKV>(&extensions)?
-            .satisfy::<AuthId>(&self.user)?
-            .satisfy::<Password>(self.secret.0.as_bytes())?
-            .satisfy::<OAuthBearerToken>(&self.secret.0)?;
+            .satisfy::<AuthId>(user)?
+            .satisfy::<Password>(secret.0.as_bytes())?
+            .satisfy::<OAuthBearerToken>(&secret.0)?;
         Ok(())
     }
 }

@@ -8,64 +8,11 @@ use std::fmt;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use ring::{digest, hmac, pbkdf2};
+
+pub use crate::scram::ScramMechanism;
 
 /// Number of random bytes in the server's part of a nonce.
 const NONCE_BYTES: usize = 18;
-
-/// A hash function for SCRAM.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ScramMechanism {
-    /// SCRAM-SHA-256.
-    Sha256,
-    /// SCRAM-SHA-512.
-    Sha512,
-}
-
-impl ScramMechanism {
-    /// Both mechanisms.
-    pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
-
-    /// Returns the name of the mechanism.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Sha256 => "SCRAM-SHA-256",
-            Self::Sha512 => "SCRAM-SHA-512",
-        }
-    }
-
-    /// Returns the number in Kafka's protocol.
-    #[must_use]
-    pub const fn number(self) -> i8 {
-        match self {
-            Self::Sha256 => 1,
-            Self::Sha512 => 2,
-        }
-    }
-
-    /// Returns the mechanism with this number.
-    #[must_use]
-    pub fn from_number(number: i8) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.number() == number)
-    }
-
-    fn hash(self, data: &[u8]) -> Vec<u8> {
-        let algorithm = match self {
-            Self::Sha256 => &digest::SHA256,
-            Self::Sha512 => &digest::SHA512,
-        };
-        digest::digest(algorithm, data).as_ref().to_vec()
-    }
-
-    fn sign(self, key: &[u8], data: &[u8]) -> Vec<u8> {
-        let algorithm = match self {
-            Self::Sha256 => hmac::HMAC_SHA256,
-            Self::Sha512 => hmac::HMAC_SHA512,
-        };
-        hmac::sign(&hmac::Key::new(algorithm, key), data).as_ref().to_vec()
-    }
-}
 
 /// The keys with which a server verifies a password, without knowing it.
 #[derive(Clone, PartialEq, Eq)]
@@ -83,13 +30,9 @@ pub struct ScramKeys {
 impl ScramKeys {
     /// Derives the keys from a password, with a new salt and Kafka's default of iterations.
     pub(crate) fn of_password(mechanism: ScramMechanism, password: &str) -> Option<Self> {
-        let (algorithm, mut salted) = match mechanism {
-            ScramMechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, vec![0; digest::SHA256_OUTPUT_LEN]),
-            ScramMechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, vec![0; digest::SHA512_OUTPUT_LEN]),
-        };
         let (mut salt, iterations) = ([0; NONCE_BYTES], std::num::NonZeroU32::new(4_096)?);
         SystemRandom::new().fill(&mut salt).ok()?;
-        pbkdf2::derive(algorithm, iterations, &salt, password.as_bytes(), &mut salted);
+        let salted = mechanism.salted(password, &salt, iterations);
         Some(Self::new(mechanism, iterations.get(), &salt, &salted))
     }
 
@@ -226,9 +169,9 @@ mod tests {
     /// The example of RFC 7677.
     #[test]
     fn the_proof_of_the_standard_is_accepted() {
-        let (mut salted, salt) = ([0; 32], BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());
+        let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let iterations = 4_096.try_into().unwrap();
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, b"pencil", &mut salted);
+        let salted = ScramMechanism::Sha256.salted("pencil", &salt, iterations);
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let exchange = Exchange {
             mechanism: ScramMechanism::Sha256,
