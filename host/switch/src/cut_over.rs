@@ -12,6 +12,7 @@ mod holding;
 mod next_handover;
 mod obstacles;
 mod preparing;
+mod steps;
 mod suspending;
 mod wave;
 
@@ -72,7 +73,7 @@ pub struct CutOver {
 struct Progress {
     /// The last step that this command has proposed, with the attempt as far as it is prepared.
     route: Route,
-    /// The time at which it was stored, and that at which the first clients were delayed.
+    /// The time since which it is known to be stored, and that at which the first clients were delayed.
     advanced: Option<Instant>,
     held: Option<Instant>,
     waits_for: Option<String>,
@@ -303,26 +304,6 @@ impl CutOver {
     fn reports(&self, route: &Route) -> anyhow::Result<Vec<Report>> {
         let own = self.home.reports()?.into_values().filter(|report| report.era == route.era);
         Ok(own.map(|report| report.restricted_to(&self.party)).collect())
-    }
-
-    async fn advance(&self, stage: Stage) -> anyhow::Result<()> {
-        let next = lock(&self.progress).route.then(stage);
-        lock(&self.progress).route = next.clone();
-        ensure!(self.home.propose(&next).await?, "the gateways or another command have ended this attempt");
-        lock(&self.progress).advanced = Some(Instant::now());
-        Ok(())
-    }
-
-    /// Reads the route, which must still be the last step of this command.
-    async fn own_route(&self) -> anyhow::Result<Route> {
-        let route = self.home.read_route().await?;
-        let progress = lock(&self.progress);
-        let why = progress.waits_for.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        ensure!(
-            route.step == progress.route.step,
-            "the gateways or another command have ended this attempt{why}"
-        );
-        Ok(route)
     }
 
     pub fn set_waits_for(&self, reason: Option<String>) {

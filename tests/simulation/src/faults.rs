@@ -221,7 +221,7 @@ impl Strike {
 
 impl World {
     pub(crate) fn draw_fault(&mut self, id: usize, packet: &Packet) -> Option<Fault> {
-        let stage = self.stage();
+        let (stage, slowness) = (self.stage(), self.slowness(id, packet));
         let (process, random, call) = (&mut self.processes[id], &mut self.random, packet.calls.last()?);
         let rarity = match call.kind() {
             _ if !process.is_running() => return None,
@@ -273,7 +273,7 @@ impl World {
                     failure(random)
                 }
             }
-            None => return None,
+            None => Fault::SlowWrite { until: now() + slowness?, is_refused: false },
         };
         self.journal.note(format_args!("p{id} FAULT {fault:?} at {} {call}", packet.connection));
         self.journal.count(format!("faults: {}", format!("{fault:?}").split(' ').next().unwrap()));

@@ -72,6 +72,8 @@ pub(crate) struct Cluster {
     pub(crate) coordinator: i32,
     /// True if the present request meets too few replicas.
     pub(crate) refuses_writes: bool,
+    /// The number of requests for a transactional producer that come before the next block of producer ids.
+    pub(crate) refused_ids: u64,
     /// The changes by Verbatim that are not judged yet.
     pub(crate) changes: Vec<Change>,
     transactors: BTreeMap<String, Transactor>,
@@ -194,6 +196,7 @@ impl Cluster {
             transactors,
             coordinator: 0,
             refuses_writes: false,
+            refused_ids: 0,
             last_id: 0,
         }
     }

@@ -37,6 +37,9 @@ pub(crate) struct Live {
     mirror: Option<usize>,
     /// The number of writes that the source may still delay around a switch.
     pub(crate) lags: u64,
+    /// The command whose preparation is slow, and the number of times that it has examined the clusters.
+    pub(crate) slow_command: Option<usize>,
+    pub(crate) examinations: u64,
     /// True if the target is to refuse the first write of the idempotent producer, which the next one could overtake.
     pub(crate) refuses_first: bool,
     /// The time at which each request of a client has reached a coordinator, by correlation id.
@@ -145,6 +148,10 @@ impl World {
             Stage::Serving if self.live.switched.is_some_and(|at| now() < at + ARRIVAL) => Stage::Left,
             stage => stage,
         }
+    }
+
+    pub(crate) fn route_step(&self) -> u64 {
+        self.live.routes[self.live.route_side()].step
     }
 
     pub(crate) fn disturb_gateways(&mut self) {

@@ -31,7 +31,7 @@ const LIVE_SEEDS: u64 = 40;
 const MIRRORED_SEEDS: u64 = 7;
 const WAVES_SEEDS: u64 = 7;
 const RESTRICTED_SEEDS: u64 = 50;
-const TRAP_SEEDS: u64 = 36;
+const TRAP_SEEDS: u64 = 54;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
 

@@ -84,7 +84,10 @@ impl Scenario {
 
     fn set_trap(&mut self, trap: Trap) {
         (self.weather, self.grows) = (Weather::Trap(trap), false);
-        [self.is_live, self.has_mirror, self.has_waves] = [trap == Trap::UnfinishedReturn; 3];
+        [self.has_mirror, self.has_waves] = [trap == Trap::UnfinishedReturn; 2];
+        let adopts = matches!(trap, Trap::SlowPreparation | Trap::LostStep);
+        self.is_live = self.has_waves || adopts;
+        self.has_transactions |= adopts;
         if trap == Trap::LateFence {
             // Only a mirror that is no super user takes the denial of the fence away.
             for setup in &mut self.setups.0 {

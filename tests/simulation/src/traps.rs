@@ -2,10 +2,12 @@
 
 use verbatim_admin::migration::Phase;
 use verbatim_protocol::names::RECEIPT_PREFIX;
+use verbatim_switch::Stage;
 
 use crate::applications::{APPLICATION, GROUP, TOPICS};
 use crate::faults::{Fault, Signal, Strike};
 use crate::kafka::acls::Operation;
+use crate::kafka::wire::Call;
 use crate::kafka::{Partition, Side};
 use crate::ledger::Property;
 use crate::network::LATE_REQUEST_MAX;
@@ -13,6 +15,8 @@ use crate::operator::PATIENCE;
 use crate::oracle::Violation;
 use crate::process::{Action, Command, Exit};
 use crate::scenario::{pick, within};
+use crate::sockets::Packet;
+use crate::system::Ms;
 use crate::world::{TICK, World};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +29,11 @@ pub(crate) enum Trap {
     LateCommit,
     /// The return of a wave is killed, and the operator tries to move another wave.
     UnfinishedReturn,
+    /// The checks of a busy cluster outlast a step, and must not be repeated. The adoption ends while the next step is being written,
+    /// or waits for a block of producer ids.
+    SlowPreparation,
+    /// In such a preparation, the command is suspended before it writes a step, and another command takes that step.
+    LostStep,
 }
 
 /// The moment at which the suspended abort wakes.
@@ -39,8 +48,14 @@ enum Waking {
 }
 
 impl Trap {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::LateFence, Self::RisingStart, Self::LateCommit, Self::UnfinishedReturn];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::LateFence,
+        Self::RisingStart,
+        Self::LateCommit,
+        Self::UnfinishedReturn,
+        Self::SlowPreparation,
+        Self::LostStep,
+    ];
 }
 
 impl World {
@@ -50,6 +65,8 @@ impl World {
             Trap::RisingStart => self.interrupt_start(),
             Trap::LateCommit => self.commit_late(),
             Trap::UnfinishedReturn => self.interrupt_return(),
+            Trap::SlowPreparation => self.prepare_slowly(),
+            Trap::LostStep => self.lose_step(),
         }
     }
 
@@ -113,6 +130,52 @@ impl World {
             self.journal.report(Violation::Reordered, "a commit has overtaken an earlier one".to_owned());
         }
         self.await_success(id);
+    }
+
+    fn prepare_slowly(&mut self) {
+        let id = self.begin_slow_preparation();
+        self.clusters[Side::New].refused_ids = pick(&mut self.random, &[0, 8]);
+        self.await_success(id);
+        if self.live.examinations != 1 {
+            let count = self.live.examinations;
+            self.journal.report(Violation::Hang, format!("p{id} has examined the clusters {count} times"));
+        }
+        self.check_clients();
+    }
+
+    fn lose_step(&mut self) {
+        let late = self.begin_slow_preparation();
+        self.spring(late, Strike::at(Phase::Checking, "Route", Fault::Before(Signal::Suspend)));
+        self.live.slow_command = None;
+        let (step, id) = (self.route_step(), self.launch(Action::Run, None));
+        self.run_until(PATIENCE, |world| world.route_step() > step);
+        self.wake(late);
+        self.await_success(id);
+        self.check_clients();
+    }
+
+    fn begin_slow_preparation(&mut self) -> usize {
+        let id = self.launch(Action::Run, None);
+        self.live.slow_command = Some(id);
+        self.run_until(PATIENCE, |world| world.stage() == Stage::Preparing);
+        id
+    }
+
+    /// Returns the time that a broker takes for this request during a slow preparation.
+    pub(crate) fn slowness(&mut self, id: usize, packet: &Packet) -> Option<Ms> {
+        let command = self.live.slow_command.filter(|_| self.stage() == Stage::Preparing)?;
+        match (packet.calls.last()?.kind(), packet.connection.side) {
+            ("IdempotentWrite", _) => Some(400),
+            _ if id != command => None,
+            ("DescribeProducers", Side::Old) => Some(3_000),
+            ("DescribeConfigs", Side::New) if packet.calls.iter().any(Call::describes_broker) => {
+                self.live.examinations += 1;
+                Some(3_000)
+            }
+            ("InitProducerId", Side::New) => Some(600),
+            ("Route", _) => Some(1_200),
+            _ => None,
+        }
     }
 
     /// Writes a batch, and moves the source's log start offset behind it.

@@ -10,9 +10,11 @@ use futures_util::{TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::Cluster;
+use verbatim_client::cluster::{Cluster, ClusterError};
 use verbatim_client::table::register::step_of;
-use verbatim_protocol::messages::{InitProducerIdRequest, TransactionalId};
+use verbatim_net::backoff::Patience;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, TransactionalId};
 
 use super::suspending::whenever;
 use super::{CutOver, PATIENCE, next_handover};
@@ -151,9 +153,7 @@ impl CutOver {
             .with_transaction_timeout_ms(timeout_ms);
         // The request fences the last one, even if its response is lost.
         lock(&self.adoption).adopted.remove(&name);
-        let response =
-            client.call_broker(node, "InitProducerId", 0, &request, |response| response.error_code).await;
-        let response = self.target.with_address(response)?;
+        let response = self.target.with_address(init_producer(&client, node, &request).await)?;
         self.target.accepted(response.error_code, "transactional id", &name)?;
         let identity = Identity { id: response.producer_id.0, epoch: response.producer_epoch };
         lock(&self.adoption).adopted.insert(name, (identity, timeout_ms));
@@ -166,5 +166,25 @@ impl CutOver {
             adoption.adopted.get(*name).is_none_or(|(_, timeout_ms)| *timeout_ms != found.timeout_ms)
         });
         due.map(|(name, _)| name.clone()).collect()
+    }
+}
+
+/// Waits while the coordinator is loading. A broker also says so whenever it has used up a block of 1,000 producer ids.
+async fn init_producer(
+    client: &Cluster,
+    node: i32,
+    request: &InitProducerIdRequest,
+) -> Result<InitProducerIdResponse, ClusterError> {
+    const LOADING: i16 = ErrorCode::CoordinatorLoadInProgress.number();
+    let other_error = |response: &InitProducerIdResponse| match response.error_code {
+        LOADING => 0,
+        code => code,
+    };
+    let mut patience = Patience::default();
+    loop {
+        let response = client.call_broker(node, "InitProducerId", 0, request, other_error).await?;
+        if response.error_code != LOADING || !patience.waits().await {
+            return Ok(response);
+        }
     }
 }

@@ -35,6 +35,13 @@ impl Patience {
         Self { begun, silence: None, passing: None, lasting: None }
     }
 
+    /// Lets earlier obstacles count as ended, since the work behind them has advanced. New ids could make it advance for ever.
+    pub(super) fn note_progress(&mut self, now: Instant) {
+        if now <= self.begun + SLOW_MAX {
+            (self.passing, self.lasting) = (None, None);
+        }
+    }
+
     /// Returns the reason to wait, which is an error once it has lasted too long.
     pub(super) fn tolerate(&mut self, obstacle: Obstacle, now: Instant) -> anyhow::Result<String> {
         // Any other obstacle is found after the gateways have answered, and that may take minutes in a large cluster.
@@ -67,5 +74,16 @@ mod tests {
         assert!(bears(0, Silence) && bears(120, Lasting) && bears(121, Silence) && bears(200, Passing));
         assert!(bears(201, Silence) && bears(290, Silence) && !bears(292, Silence));
         assert!(!bears(293, Passing) && !bears(294, Lasting));
+    }
+
+    #[test]
+    fn errors_between_steps_of_progress_do_not_add_up() {
+        let mut patience = Patience::new(Instant::now());
+        let first_failure = (0..60).find(|minute| {
+            let now = patience.begun + Duration::from_secs(60 * minute);
+            patience.note_progress(now);
+            patience.tolerate(Passing(String::new()), now).is_err()
+        });
+        assert_eq!(first_failure, Some(17));
     }
 }

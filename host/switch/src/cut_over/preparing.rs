@@ -53,11 +53,16 @@ impl CutOver {
         let mut patience = Patience::new(Instant::now());
         loop {
             let route = self.renewed_route().await?;
+            let adopted = lock(&self.adoption).adopted.len();
             let found = self.obstacle(&route, scope, needs_gap).await;
+            if !needs_gap && lock(&self.adoption).adopted.len() > adopted {
+                patience.note_progress(Instant::now());
+            }
             let Some(obstacle) = found.unwrap_or_else(|error| Some(Obstacle::Passing(format!("{error:#}"))))
             else {
                 break;
             };
+            tracing::debug!(?obstacle, "the preparation waits");
             let reason = patience.tolerate(obstacle, Instant::now())?;
             // Healthy gateways need a moment to answer, and short transactions to end.
             if self.time_in_step().min(patience.begun.elapsed()) > ANSWER_AGE_MAX / 5 {
@@ -80,10 +85,6 @@ impl CutOver {
             return self.home.route();
         }
         Ok(route)
-    }
-
-    fn time_in_step(&self) -> Duration {
-        lock(&self.progress).advanced.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     async fn begin_attempt(&self, scope: &Scope) -> anyhow::Result<()> {

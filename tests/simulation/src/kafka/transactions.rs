@@ -72,7 +72,9 @@ impl Cluster {
         };
         let allowed =
             require(!self.has(Restriction::NoTransactions), ErrorCode::TransactionalIdAuthorizationFailed);
-        if let Err(error) = allowed.and(self.check_coordinator(context)) {
+        let has_id = require(self.refused_ids == 0, ErrorCode::CoordinatorLoadInProgress);
+        self.refused_ids = self.refused_ids.saturating_sub(1);
+        if let Err(error) = allowed.and(has_id).and(self.check_coordinator(context)) {
             return message!(InitProducerIdResponse { error_code: error.number() });
         }
         match self.raise_epoch(context, id, producer, request) {

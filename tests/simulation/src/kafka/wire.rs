@@ -86,6 +86,13 @@ impl Call {
         self.begun.is_some()
     }
 
+    pub(crate) fn describes_broker(&self) -> bool {
+        const BROKER: i8 = 4;
+        let Body::Listed(request) = &self.body else { return false };
+        let Request::DescribeConfigs(request) = &**request else { return false };
+        request.resources.iter().any(|one| one.resource_type == BROKER)
+    }
+
     pub(crate) fn is_client_write(&self) -> bool {
         self.role.is_some() && self.name() == "Produce"
     }

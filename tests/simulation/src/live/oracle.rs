@@ -34,7 +34,7 @@ const FAIR_HOLD: Ms = 2_000;
 /// The parts of a route that the oracle needs.
 #[derive(Debug, Default, Clone, Deserialize)]
 pub(super) struct Route {
-    step: u64,
+    pub(super) step: u64,
     era: u16,
     pub(super) stage: Stage,
     attempt: Attempt,
