@@ -10,6 +10,7 @@ mod masking;
 mod operation;
 mod refusals;
 mod scene;
+mod threads;
 mod versions;
 pub(crate) mod wire;
 
@@ -28,6 +29,8 @@ const FIRST: &[(&str, Check)] = &[
     ("balancers", balancers::only_named_ones_tell_the_clients),
     ("options", operation::bad_options_are_explained),
     ("shutdown", operation::requests_in_flight_are_answered),
+    ("logs", threads::a_stopped_log_collector_stops_no_client),
+    ("threads", threads::the_lease_needs_no_thread_of_the_clients),
     ("monitoring", operation::a_configured_gateway_shows_its_work),
     ("deployments", deployments::all_gateways_follow_each_command),
     ("groups", applications::groups_of_each_kind_read_and_commit),

@@ -27,6 +27,8 @@ pub(super) use options::GatewayOptions;
 
 /// The time limit for stopping threads that compile or test a module.
 const END_MAX: Duration = Duration::from_secs(1);
+/// The threads for the gateway's own work. It starts others for its clients.
+const OWN_THREADS: usize = 2;
 
 #[derive(Debug, Args)]
 pub(super) struct Gateway {
@@ -76,7 +78,9 @@ impl Gateway {
             return super::block_on(check(&settings, output));
         }
         raise_open_files();
-        let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime")?;
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(OWN_THREADS).enable_all().build();
+        let runtime = runtime.context("cannot start the runtime")?;
         let served = runtime.block_on(serve(settings, modules, remote, output));
         runtime.shutdown_timeout(END_MAX);
         served

@@ -153,7 +153,8 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Migrate(_) => "warn",
         _ => "info",
     };
-    logging::start(log_format, level)?;
+    let is_server = matches!(cli.command, Command::Serve(_) | Command::Gateway(_));
+    let _logging = logging::start(log_format, level, is_server)?;
     // A probe must not fail because of a login that it does not use.
     if let Command::Health(health) = &cli.command
         && let Some(code) = health.of_gateway(output)?

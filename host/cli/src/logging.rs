@@ -1,13 +1,22 @@
 //! Structured logs on stderr, as text or with one JSON object per line.
 
+mod backlog;
+
+use std::sync::Arc;
+use std::time::Duration;
+
 use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
+use self::backlog::Backlog;
 use super::terminal;
 use crate::terminal::LogFormat;
 
 /// The environment variable that selects the logs to write, such as `info` or `verbatim_broker=debug`.
 const FILTER: &str = "VERBATIM_LOG";
+/// The time for which a server that ends waits for stderr.
+const END_MAX: Duration = Duration::from_secs(3);
 
 /// The components of earlier releases, each with a place that its code has today.
 const MOVED: [(&str, &str); 5] = [
@@ -32,21 +41,36 @@ fn with_moved(directives: &str) -> String {
     added.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
 }
 
-/// Starts logging with the filter `default`, unless the variable [`FILTER`] is set.
-pub(super) fn start(format: LogFormat, default: &str) -> anyhow::Result<()> {
+/// Writes the remaining lines when it is dropped.
+pub(super) struct Logging(Option<Arc<Backlog>>);
+
+impl Drop for Logging {
+    fn drop(&mut self) {
+        if let Some(backlog) = &self.0 {
+            backlog.drain(END_MAX);
+        }
+    }
+}
+
+/// Starts logging with the filter `default`, unless the variable [`FILTER`] is set. The clients of a server matter more than its log.
+pub(super) fn start(format: LogFormat, default: &str, is_server: bool) -> anyhow::Result<Logging> {
     let directives = std::env::var(FILTER).unwrap_or_else(|_| default.to_owned());
     let filter = EnvFilter::try_new(with_moved(&directives)).map_err(|error| {
         let expected = "a log filter such as `info` or `verbatim_broker=debug`";
         super::Usage(format!("{FILTER} must be {expected}, value=`{directives}`: {error}"))
     })?;
-    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || terminal::Log(format));
+    let log = move || terminal::Log(format);
+    let backlog = is_server.then(|| Backlog::start(log())).transpose().context("cannot start logging")?;
+    let writer = backlog.clone().map_or_else(|| BoxMakeWriter::new(log), BoxMakeWriter::new);
+    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
     // Lines that cannot be written are lost. Reporting this on stderr, which is closed, would panic.
     let logs = logs.log_internal_errors(false);
     let started = match format {
         LogFormat::Text => logs.with_ansi(false).try_init(),
         LogFormat::Json => logs.json().flatten_event(true).try_init(),
     };
-    started.map_err(anyhow::Error::from_boxed).context("cannot start logging")
+    started.map_err(anyhow::Error::from_boxed).context("cannot start logging")?;
+    Ok(Logging(backlog))
 }
 
 #[cfg(test)]

@@ -36,12 +36,14 @@ mod rules;
 mod shared;
 mod side;
 mod size_limits;
+mod standstills;
 mod switching;
 mod table;
 mod translation;
 mod upstream;
 mod versions;
 mod withheld;
+mod workers;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -65,6 +67,7 @@ use follower::Follower;
 pub use logins::Logins;
 pub use recovery::{Recovered, accept_loss, fail_over};
 use shared::Shared;
+use workers::Workers;
 
 /// The time for which a gateway tries to tell the others that it has ended.
 const LEAVE_MAX: Duration = Duration::from_secs(3);
@@ -76,16 +79,18 @@ pub struct Gateway {
     serving: JoinHandle<()>,
     following: JoinSet<()>,
     endpoint: Option<Endpoint>,
+    _workers: Workers,
 }
 
 impl Gateway {
-    /// Opens the ports, loads the deployed modules, and then serves clients.
+    /// Opens the ports, loads the deployed modules, and then serves clients on threads of their own.
     ///
     /// # Errors
     /// A port is in use, or the cluster or the topic of the gateways cannot be used.
     pub async fn start(config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
         let mut gateway = Self::serve(config, modules, None).await?;
         gateway.following.spawn(follower::keep_reading_logins(Arc::clone(&gateway.shared)));
+        gateway.following.spawn(standstills::keep_watching());
         Ok(gateway)
     }
 
@@ -108,6 +113,7 @@ impl Gateway {
             simulated.is_none().then_some(opened),
         )?;
         server.trust(std::mem::take(&mut config.balancers));
+        let workers = if simulated.is_some() { Workers::default() } else { Workers::start()? };
         if let Some(clients) = simulated {
             server.serve_simulated(clients);
         }
@@ -119,6 +125,9 @@ impl Gateway {
                 TcpListener::bind(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
             let (address, socket) =
                 bound.with_context(|| format!("cannot listen, metrics-listen=`{address}`"))?;
+            // A probe must fail if the clients' threads hang.
+            let clients = workers.handle();
+            let _entered = clients.enter();
             endpoint = Some(Endpoint::start((socket, address), protection, Arc::<Shared>::clone(&shared)));
         }
         switching::prepare(&shared).await?;
@@ -143,9 +152,9 @@ impl Gateway {
         following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
         let (stop, stopped) = oneshot::channel();
         let stopped = async { _ = stopped.await };
-        let serving = tokio::spawn(server.relay(Arc::clone(&shared), protection, sockets, stopped));
+        let serving = workers.handle().spawn(server.relay(Arc::clone(&shared), protection, sockets, stopped));
         shared.is_serving.send_replace(true);
-        Ok(Self { shared, stop, serving, following, endpoint })
+        Ok(Self { shared, stop, serving, following, endpoint, _workers: workers })
     }
 
     /// Returns the address for `bootstrap.servers`, as it is bound.

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
+use crate::era::ERAS;
 use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::store::{ACCEPTED, Content, STANDBY, Store, entry, is_rule};
@@ -14,8 +15,7 @@ const DELETED: &str = "it was deleted while gateways were running";
 
 /// Describes the records that this process has read, and that a starting gateway would miss.
 fn witnessed(content: &Content) -> Option<String> {
-    let is_needed = |key: &str| is_rule(key) || key.starts_with("switch/era/");
-    let mut needed = content.records.iter().filter(|(key, _)| is_needed(key));
+    let mut needed = content.settings().filter(|(key, _)| is_rule(key)).chain(content.under(ERAS));
     if content.is_replaced {
         return needed.next().map(|_| DELETED.to_owned());
     }

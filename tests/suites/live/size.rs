@@ -70,7 +70,12 @@ fn a_large_crowd_moves_within_the_default_hold() -> anyhow::Result<()> {
     else {
         return Ok(());
     };
-    report(&site.switch()?, &mut crowd)
+    report(&site.switch()?, &mut crowd)?;
+    // The crowd would hide both by its retries.
+    let log = site.gateway.log();
+    ensure!(!log.contains("its route in time"), "the gateway has lost its lease\n{log}");
+    ensure!(!log.contains("the gateway begins again"), "the claim of a group has expired\n{log}");
+    Ok(())
 }
 
 #[test]

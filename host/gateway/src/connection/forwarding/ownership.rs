@@ -91,7 +91,16 @@ impl<'a> Forwarder<'a> {
             Request::OffsetDelete(request) => vec![request.group_id],
             _ => Vec::new(),
         };
-        Ok(self.first_foreign(split, groups.iter().map(|group| (Operation::Group, group.as_str()))))
+        for group in groups {
+            if let Some(reason) =
+                self.first_foreign(split, std::iter::once((Operation::Group, group.as_str())))
+            {
+                return Ok(Some(reason));
+            }
+            // Each group costs a lookup for each application, and other connections need this thread.
+            tokio::task::yield_now().await;
+        }
+        Ok(None)
     }
 
     fn first_foreign<'b>(
