@@ -163,10 +163,11 @@ impl World {
 
     /// Returns the time that a broker takes for this request during a slow preparation.
     pub(crate) fn slowness(&mut self, id: usize, packet: &Packet) -> Option<Ms> {
-        let command = self.live.slow_command.filter(|_| self.stage() == Stage::Preparing)?;
+        let command = self.live.slow_command?;
         match (packet.calls.last()?.kind(), packet.connection.side) {
-            ("IdempotentWrite", _) => Some(400),
-            _ if id != command => None,
+            // Such a write is often still in flight when the examination is due.
+            ("IdempotentWrite", _) if self.live.examinations == 0 => Some(7_000),
+            _ if id != command || self.stage() != Stage::Preparing => None,
             ("DescribeProducers", Side::Old) => Some(3_000),
             ("DescribeConfigs", Side::New) if packet.calls.iter().any(Call::describes_broker) => {
                 self.live.examinations += 1;

@@ -99,7 +99,9 @@ impl CutOver {
             biased;
             Err(error) = self.keep_confirming(&confirmed, all.len()) => Err(error),
             adopted = adopted => adopted.context("the source has not confirmed the attempt in time")?,
-        }
+        }?;
+        // This may have dropped the write of a step. The next one must not follow a step that has lost.
+        self.own_route().await.map(drop)
     }
 
     async fn keep_confirming(&self, confirmed: &Mutex<Instant>, count: usize) -> anyhow::Result<Infallible> {

@@ -86,11 +86,12 @@ impl Call {
         self.begun.is_some()
     }
 
+    /// Returns true if it asks for all configs of a broker.
     pub(crate) fn describes_broker(&self) -> bool {
         const BROKER: i8 = 4;
         let Body::Listed(request) = &self.body else { return false };
         let Request::DescribeConfigs(request) = &**request else { return false };
-        request.resources.iter().any(|one| one.resource_type == BROKER)
+        request.resources.iter().any(|one| one.resource_type == BROKER && one.configuration_keys.is_none())
     }
 
     pub(crate) fn is_client_write(&self) -> bool {
