@@ -30,6 +30,7 @@ const FIRST: &[(&str, Check)] = &[
     ("options", operation::bad_options_are_explained),
     ("shutdown", operation::requests_in_flight_are_answered),
     ("logs", threads::a_stopped_log_collector_stops_no_client),
+    ("blocked-output", threads::servers_start_and_end_with_blocked_output),
     ("threads", threads::the_lease_needs_no_thread_of_the_clients),
     ("monitoring", operation::a_configured_gateway_shows_its_work),
     ("deployments", deployments::all_gateways_follow_each_command),

@@ -19,7 +19,7 @@ use super::budgets::Budgets;
 use super::client::GlobalOptions;
 use super::control::operations;
 use super::control::server::{Control, Remote};
-use super::output::Output;
+use super::output::{Output, unless_blocked};
 use super::serve::{log_open_files, raise_open_files, report_ready};
 use super::signals::Signals;
 use super::values::missing;
@@ -156,7 +156,7 @@ async fn serve(
             metrics_listen,
             control_listen: control.remote,
         };
-        output.write("started", &started, || started.line())?;
+        unless_blocked(move || output.write("started", &started, || started.line()))?;
         report_ready();
         log_open_files((connections_max, 2), 0);
         let signal = signals.next().await;

@@ -134,16 +134,22 @@ pub fn run() -> ExitCode {
     reuse_large_buffers();
     let matches = values::path::expand_arguments(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match execute(cli) {
+    let is_server = matches!(cli.command, Command::Serve(_) | Command::Gateway(_));
+    match execute(cli, is_server) {
         Ok(code) => code,
         Err(error) => {
-            output::print_error(&error);
-            ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })
+            let code = ExitCode::from(if error.is::<Usage>() { 2 } else { 1 });
+            if is_server {
+                output::print_error_unless_blocked(error)
+            } else {
+                output::print_error(&error)
+            }
+            code
         }
     }
 }
 
-fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
+fn execute(cli: Cli, is_server: bool) -> anyhow::Result<ExitCode> {
     let settings = Settings::read(cli.config_file.as_deref())?;
     let output = cli.output.or(settings.output).unwrap_or_default();
     let log_format = cli.log_format.or(settings.log_format).unwrap_or_default();
@@ -153,7 +159,6 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Migrate(_) => "warn",
         _ => "info",
     };
-    let is_server = matches!(cli.command, Command::Serve(_) | Command::Gateway(_));
     let _logging = logging::start(log_format, level, is_server)?;
     // A probe must not fail because of a login that it does not use.
     if let Command::Health(health) = &cli.command

@@ -3,20 +3,18 @@
 mod backlog;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use self::backlog::Backlog;
+use super::output::BLOCKED_MAX;
 use super::terminal;
 use crate::terminal::LogFormat;
 
 /// The environment variable that selects the logs to write, such as `info` or `verbatim_broker=debug`.
 const FILTER: &str = "VERBATIM_LOG";
-/// The time for which a server that ends waits for stderr.
-const END_MAX: Duration = Duration::from_secs(3);
 
 /// The components of earlier releases, each with a place that its code has today.
 const MOVED: [(&str, &str); 5] = [
@@ -47,7 +45,7 @@ pub(super) struct Logging(Option<Arc<Backlog>>);
 impl Drop for Logging {
     fn drop(&mut self) {
         if let Some(backlog) = &self.0 {
-            backlog.drain(END_MAX);
+            backlog.drain(BLOCKED_MAX);
         }
     }
 }

@@ -1,8 +1,14 @@
 //! Results on stdout, as text or as JSON.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::terminal::{self, Lines};
+
+/// The time for which a server waits for stdout or stderr when it starts or ends.
+pub(super) const BLOCKED_MAX: Duration = Duration::from_secs(3);
 
 /// The format of results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
@@ -56,6 +62,29 @@ impl Output {
             Self::Json => terminal::show_json(&serde_json::to_string(value)?)?,
         }
         Ok(())
+    }
+}
+
+/// Writes on a thread of its own, which goes on alone if the output is blocked. A server must still answer signals, and end.
+pub(super) fn unless_blocked(
+    write: impl FnOnce() -> anyhow::Result<()> + Send + 'static,
+) -> anyhow::Result<()> {
+    let (done, result) = std::sync::mpsc::channel();
+    std::thread::Builder::new().spawn(move || _ = done.send(write()))?;
+    result.recv_timeout(BLOCKED_MAX).unwrap_or(Ok(()))
+}
+
+/// Prints the error of a server.
+pub(super) fn print_error_unless_blocked(error: anyhow::Error) {
+    let error = Arc::new(error);
+    let shared = Arc::clone(&error);
+    let printed = unless_blocked(move || {
+        print_error(&shared);
+        Ok(())
+    });
+    // A lack of threads may be the error.
+    if printed.is_err() {
+        print_error(&error);
     }
 }
 

@@ -22,7 +22,7 @@ use super::control::operations;
 use super::control::server::{Control, Remote};
 use super::exposure::warn_of_allow_plaintext;
 use super::mirror::EmbeddedMirror;
-use super::output::Output;
+use super::output::{Output, unless_blocked};
 use super::signals::Signals;
 use super::values::path::{NamedFiles, named_files};
 
@@ -193,7 +193,7 @@ async fn serve(
         cluster_id: broker.cluster_id(),
         modules: started,
     };
-    output.write("started", &started, || started.line())?;
+    unless_blocked(move || output.write("started", &started, || started.line()))?;
     report_ready();
     log_open_files((connections_max, 1), broker.partitions());
     let mirrors = Mirrors::start(mirrors, &broker, advertise);

@@ -1,16 +1,19 @@
 //! The clients, the log and the lease of a gateway do not wait for each other.
 
 use super::scene::{PATIENCE, Scene};
-use super::wire::{Wire, codes, produce};
+use super::wire::{Wire, codes, greeting, produce};
 use anyhow::{Context as _, ensure};
 use rustix::fs::{Mode, OFlags};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
+use std::io::{Read as _, Write};
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::time::Duration;
 use verbatim_protocol::messages::ProduceRequest;
-use verbatim_tests::gateway::Gateway;
+use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::{programs, run, wait_for};
 
 const BAD_CLIENTS: usize = 8;
@@ -51,7 +54,32 @@ pub(super) fn a_stopped_log_collector_stops_no_client(scene: &Scene) -> anyhow::
     gateway.stop()
 }
 
-fn fill(mut pipe: &File) {
+pub(super) fn servers_start_and_end_with_blocked_output(scene: &Scene) -> anyhow::Result<()> {
+    let (mut full, _unread) = UnixStream::pair()?;
+    full.set_nonblocking(true)?;
+    fill(&mut full);
+    full.set_nonblocking(false)?;
+    let (full, data) = (OwnedFd::from(full), scene.folder.0.path().join("unlogged-data"));
+    let (cluster, data) = (scene.kafka.bootstrap(), data.to_string_lossy());
+    for arguments in [["gateway", "--bootstrap-server", &cluster], ["serve", "--data", &data]] {
+        let (address, mut command) = (free_ports()?, Command::new(programs::verbatim()?));
+        command.args(arguments).args(["--listen", &address.to_string()]);
+        command.stdout(full.try_clone()?).stderr(full.try_clone()?);
+        let occupant = TcpListener::bind(address)?;
+        let status = run::wait(&mut command.spawn()?, PATIENCE)?;
+        ensure!(status.code() == Some(1), "{arguments:?} with a port in use: {status}");
+        drop(occupant);
+        let mut server = command.spawn()?;
+        let greet = || Wire::connect(address)?.call(3, &greeting("test", "1"));
+        let served = wait_for("response", PATIENCE, || Ok(greet().ok()));
+        kill_process(Pid::from_child(&server), Signal::TERM)?;
+        let status = served.and(run::wait(&mut server, PATIENCE))?;
+        ensure!(status.success(), "{arguments:?} after SIGTERM: {status}");
+    }
+    Ok(())
+}
+
+fn fill(mut pipe: impl Write) {
     while pipe.write(b"\n").is_ok() {}
 }
 
