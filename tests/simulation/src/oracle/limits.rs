@@ -2,9 +2,10 @@
 //! command's last check and the response to its request.
 
 use super::Violation;
-use crate::applications::TOPICS;
+use crate::applications::{APPLICATION, TOPICS};
 use crate::journal::Finding;
 use crate::kafka::Side;
+use crate::kafka::acls::Operation;
 use crate::process::{Action, Exit};
 use crate::system::Ms;
 use crate::world::World;
@@ -41,6 +42,10 @@ impl World {
         {
             return self.journal.count("limits of Kafka: a copied ACL that was revoked".to_owned());
         }
+        if self.journal.finding.as_ref().is_some_and(|found| self.is_repaired_denial(found)) {
+            self.journal.finding = None;
+            return self.journal.count("limits of Kafka: a copied ACL that was deleted late".to_owned());
+        }
         let Some(Culprit { process, side }) = self.culprit else { return };
         let Some(finding) = self.journal.finding.take() else { return };
         let was_held = |kind: &str| self.processes[process].sent_late.iter().any(|late| late == kind);
@@ -62,6 +67,19 @@ impl World {
         };
         self.journal.finding = limit.is_none().then_some(finding);
         limit.into_iter().for_each(|limit| self.journal.count(format!("limits of Kafka: {limit}")));
+    }
+
+    /// Returns true if a client has lacked a permission that a suspended abort has deleted, restored and reported.
+    fn is_repaired_denial(&self, found: &Finding) -> bool {
+        let Some(topic) = TOPICS.iter().find(|topic| found.text.contains(*topic)) else { return false };
+        let acl = format!("Allow Write for {APPLICATION} from * on topic {topic}");
+        found.violation == Violation::ClientError
+            && found.text.contains("TOPIC_AUTHORIZATION_FAILED")
+            && self.processes.iter().any(|one| {
+                one.sent_late.iter().any(|kind| kind == "DeleteAcls")
+                    && matches!(&one.exit, Some(Exit::Failure(text)) if text.contains("has restored") && text.contains(&acl))
+                    && self.clusters[one.command.source.other()].allows(APPLICATION, Operation::Write, topic)
+            })
     }
 
     fn reports_late_write(&mut self, id: usize) -> bool {
