@@ -34,6 +34,7 @@ const RESTRICTED_SEEDS: u64 = 50;
 const TRAP_SEEDS: u64 = 54;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
+const TRAP_SOAK_SEEDS: u64 = 750;
 
 #[test]
 fn migrations_keep_their_invariants() {
@@ -63,7 +64,7 @@ fn running_clients_move_in_waves() {
 
 #[test]
 fn rare_races_do_no_harm() {
-    check_seeds(TRAPS_FROM, TRAP_SEEDS, LIVE_SOAK_SEEDS / 2);
+    check_seeds(TRAPS_FROM, TRAP_SEEDS, TRAP_SOAK_SEEDS);
 }
 
 fn check_seeds(first: u64, count: u64, in_soak: u64) {

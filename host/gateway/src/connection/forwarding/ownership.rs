@@ -98,7 +98,7 @@ impl<'a> Forwarder<'a> {
                 return Ok(Some(reason));
             }
             // Each group costs a lookup for each application, and other connections need this thread.
-            tokio::task::yield_now().await;
+            tokio::task::coop::consume_budget().await;
         }
         Ok(None)
     }
