@@ -149,7 +149,16 @@ impl World {
         self.live.slow_command = None;
         let (step, id) = (self.route_step(), self.launch(Action::Run, None));
         self.run_until(PATIENCE, |world| world.route_step() > step);
+        // Otherwise the winner's next step would end the late command anyway.
+        self.processes[id].is_paused = true;
         self.wake(late);
+        self.await_all();
+        if self.route_step() != step + 1 {
+            return self
+                .journal
+                .report(Violation::FalseSuccess, format!("p{late} has gone on after losing a step"));
+        }
+        self.processes[id].is_paused = false;
         self.await_success(id);
         self.check_clients();
     }
