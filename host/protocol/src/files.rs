@@ -6,24 +6,21 @@ use std::path::{Path, PathBuf};
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-/// The size limit of [`read_text`] in MiB for pipes and devices, which may never end.
-const STREAM_MIB_MAX: u32 = 16;
-/// Its limit for regular files. Parsing a text can take twenty times its size.
-const FILE_MIB_MAX: u32 = 1024;
+/// The size limit of [`read_text`] in MiB. Parsing a text can take twenty times its size.
+const MIB_MAX: u32 = 16;
 /// The number of bytes after which a file is refused if it cannot be a text.
 const HEAD_LEN: u64 = 4096;
 
 /// Reads a text file in UTF-8 or UTF-16, with or without a byte order mark, or else in Latin-1, which Java expects.
 ///
 /// # Errors
-/// The file cannot be read, is not a text in one of these encodings, or is larger than 1 GiB, or 16 MiB if it is a pipe or device.
+/// The file cannot be read, is not a text in one of these encodings, or is larger than 16 MiB.
 /// The error contains nothing of the file.
 pub fn read_text(file: &Path) -> io::Result<String> {
-    let mib = u32::try_from(file.metadata()?.len().div_ceil(1 << 20)).unwrap_or(u32::MAX);
-    read_text_within(file, mib.clamp(STREAM_MIB_MAX, FILE_MIB_MAX))
+    read_text_within(file, MIB_MAX)
 }
 
-/// Works like [`read_text`] with one size limit for all kinds of files.
+/// Works like [`read_text`] with another size limit.
 ///
 /// # Errors
 /// The same as those of [`read_text`].

@@ -24,14 +24,15 @@ fn large_and_endless_inputs_are_refused() -> anyhow::Result<()> {
     host.create_topic("exact", 1, &[EXACT])?;
     File::create(folder.0.path().join("large"))?.set_len(2 << 30)?;
     let refuses = |line: &str, expected: &str| fails(shell(&folder, &host, line), expected);
-    for command in [
-        "topic list --bootstrap-server $1 --config-file",
-        "topic list --bootstrap-server $1 --command-config",
-        "module status --control $1 --control-token-file",
-        "module test suffix.wasm",
-        "verify --source $1 --target $1 --topics exact --rename exact=copy --state",
+    for (command, mib) in [
+        ("topic list --bootstrap-server $1 --config-file", 16),
+        ("topic list --bootstrap-server $1 --command-config", 16),
+        ("module status --control $1 --control-token-file", 16),
+        ("module test suffix.wasm", 16),
+        ("verify --source $1 --target $1 --topics exact --rename exact=copy --state", 1024),
     ] {
-        refuses(&format!("verbatim {command} large"), "larger than the limit of 1024 MiB")?;
+        File::create(folder.0.path().join("data"))?.set_len((mib << 20) + 1)?;
+        refuses(&format!("verbatim {command} data"), &format!("larger than the limit of {mib} MiB"))?;
         refuses(&format!("verbatim {command} /dev/zero"), "not a text")?;
         refuses(&format!("yes | verbatim {command} /dev/stdin"), "larger than the limit of 16 MiB")?;
     }
@@ -53,11 +54,11 @@ fn large_and_endless_inputs_are_refused() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_regular_file_may_exceed_the_limit_of_pipes() -> anyhow::Result<()> {
+fn a_file_just_below_the_limit_is_read_to_its_end() -> anyhow::Result<()> {
     let (folder, home) = (Folder::new()?, Home::new()?);
     let host = home.start()?;
     // Only the last line names the host.
-    let comments = format!("{:1023}\n", "#").repeat(17 << 10);
+    let comments = format!("{:1023}\n", "#").repeat((16 << 10) - 1);
     fs::write(folder.0.path().join("long"), format!("{comments}bootstrap-server = '{}'\n", host.address()))?;
     host.create_topic("orders", 1, &[])?;
     let listed = shell(&folder, &host, "verbatim topic list --config-file long")?.success()?;

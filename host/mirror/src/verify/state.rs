@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::{Partition, id_text};
-use verbatim_protocol::files::read_text;
+use verbatim_protocol::files::{read_text, read_text_within};
 
 use super::aborted::Aborted;
 use super::compare::Comparison;
@@ -21,6 +21,8 @@ use crate::lock;
 
 /// The version of the file format.
 const VERSION: u32 = 3;
+/// Unlike a file that people write, this one grows with the partitions.
+const FILE_MIB_MAX: u32 = 1024;
 
 /// The options that must be unchanged to resume a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -296,7 +298,8 @@ impl Entry {
 }
 
 fn read(path: &Path) -> Result<Option<Content>, String> {
-    let text = match read_text(path) {
+    let read = if path.is_file() { read_text_within(path, FILE_MIB_MAX) } else { read_text(path) };
+    let text = match read {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(format!("cannot be read: {error}")),
