@@ -3,6 +3,7 @@
 mod kept;
 mod mirror;
 mod plain;
+mod repeated;
 mod secured;
 
 use self::mirror::Mirror;

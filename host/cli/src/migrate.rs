@@ -84,7 +84,7 @@ impl Migrate {
         if self.abort {
             let mut report = terminal.unless_stopped(migration.abort()).await??;
             report.notes.extend(self.options.unused_page("--abort"));
-            return results::report(&report, terminal.output);
+            return results::report(&report, false, terminal.output);
         }
         let mut plan = terminal.unless_stopped(migration.check()).await?;
         if !self.dry_run {
@@ -107,8 +107,9 @@ impl Migrate {
         } else if role == Role::Confirmed {
             migration.confirm();
         }
+        let had_moved = plan.live.iter().flat_map(|live| &live.wave).any(|wave| wave.has_moved);
         let report = terminal.follow(&migration, plan, role).await?;
-        results::report(&report, terminal.output)?;
+        results::report(&report, had_moved, terminal.output)?;
         if self.keep_standby { standby(config, terminal).await } else { Ok(()) }
     }
 

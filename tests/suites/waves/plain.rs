@@ -49,6 +49,7 @@ impl Test {
         self.until_planned("--wave lake")?;
         let first = self.migrate("--wave lake,clerk,application:monthly,topic:reports --yes", 0)?;
         first.says(&["only while `verbatim mirror --direct` runs", "no gateway has seen monthly"])?;
+        first.says(&["readers can miss records"])?;
         pipeline.wait_for_progress().with_context(|| mirror.log())?;
         self.the_wrong_side_is_refused()?;
         self.new_topics_stay_with_their_writers()?;

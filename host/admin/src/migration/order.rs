@@ -31,7 +31,7 @@ pub struct ChosenWave {
     pub is_return: bool,
     /// True if they take along all applications that no gateway has seen, and so complete the migration.
     pub is_last: bool,
-    /// True if an earlier command has moved them.
+    /// True if they have moved: in a plan, by an earlier command, and in a report, by this or an earlier one.
     pub has_moved: bool,
     /// Their names.
     pub applications: Vec<String>,

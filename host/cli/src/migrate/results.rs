@@ -229,8 +229,8 @@ fn notes(notes: &[String], left_behind: &[LeftBehind], target: &str) -> Vec<Stri
     all
 }
 
-/// Shows a report. Returns an error if something is missing.
-pub(super) fn report(report: &Report, output: Output) -> anyhow::Result<()> {
+/// Shows a report, whose wave an earlier command may have moved. Returns an error if something is missing.
+pub(super) fn report(report: &Report, had_moved: bool, output: Output) -> anyhow::Result<()> {
     output.write("migration", report, || {
         let topics = counted(report.topics.len() as u64, "topic");
         let mut lines = vec![String::new()];
@@ -245,7 +245,7 @@ pub(super) fn report(report: &Report, output: Output) -> anyhow::Result<()> {
                 |wave: &ChosenWave| format!("wave {} ({}), with ", wave.number, members(&wave.applications));
             let wave = report.wave.as_ref().map(with).unwrap_or_default();
             lines.extend(fitted(&format!("Moved to {}: {wave}{topics} and {groups}.", report.target), 0));
-            if report.wave.as_ref().is_some_and(|wave| wave.has_moved) {
+            if had_moved {
                 lines.extend(fitted(
                     "An earlier command had moved this wave, so no further application has moved now.",
                     0,

@@ -78,7 +78,13 @@ async fn check(task: &Task, known: LastSeen, promoted_at: &mut Option<i64>) -> R
         ),
     };
     task.handle.source(SourcePosition { start, end, epoch: info.leader_epoch });
-    task.handle.promoted(at, is_stranded(at, start..end).then(|| FatalError::stranded(at)));
+    let mut has_stranded = is_stranded(at, start..end);
+    if let Some(direct) = task.context.admin.direct().filter(|_| has_stranded) {
+        // A state that cannot be read must not hide stranded records.
+        has_stranded =
+            !direct.is_reversed((&task.topic.name, info.topic_id), &task.copy).await.unwrap_or(false);
+    }
+    task.handle.promoted(at, has_stranded.then(|| FatalError::stranded(at)));
     Ok(())
 }
 

@@ -82,6 +82,9 @@ pub(in crate::migration) fn describe(movement: &Movement, plan: &mut Plan) {
     if movement.is_done || movement.is_return() {
         return;
     }
+    if !ChosenWave::new(movement).is_last {
+        plan.warn("readers can miss records until the last wave has moved, as in joins of Kafka Streams or in new topics; if that is unacceptable, move everything at once, without --wave".to_owned());
+    }
     if let Some(names) = listed(&movement.unseen) {
         plan.warn(format!("no gateway has seen {names} read or write yet, so check the spelling; it will use {to} from now on"));
     }

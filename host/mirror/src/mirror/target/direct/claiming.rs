@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{At, Partition, Permit as _, TopicInfo, TopicSettings, Topics};
+use verbatim_client::cluster::{At, ClusterError, Partition, Permit as _, TopicInfo, TopicSettings, Topics};
 use verbatim_protocol::topic_properties::REWRITE;
 
 use super::{DirectTarget, of_target};
@@ -92,6 +92,19 @@ impl DirectTarget {
         let former =
             Copies::of(&self.claims).describe(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
         Ok(source.filter(|source| source.replaces(topic.id, (found.id, former.as_ref()))))
+    }
+
+    /// Returns true if the source has become a copy of its own promoted copy, as on the way back.
+    pub(in crate::mirror) async fn is_reversed(
+        &self,
+        (name, id): (&str, Uuid),
+        copy: &Partition,
+    ) -> Result<bool, ClusterError> {
+        let Some(source) = self.at_source.describe(&[name]).await?.remove(name) else { return Ok(false) };
+        let copy_id = self.claims.cluster.partition(copy, false).await?.topic_id;
+        let former = Copies::of(&self.claims).describe(&[&copy.topic]).await?.remove(&copy.topic);
+        let is_copied = !source.is_promoted && source.source_topic_id == copy_id;
+        Ok(is_copied || source.replaces(id, (copy_id, former.as_ref())))
     }
 
     async fn is_empty(&self, found: &TopicInfo) -> Result<bool, PartitionError> {

@@ -1,0 +1,32 @@
+//! Only a command that has moved nothing says so. An operator who believed it after `--back` would return a further wave.
+
+use crate::runbooks::page::run_shell;
+use anyhow::ensure;
+use std::time::Duration;
+use verbatim_tests::migration::PATIENCE;
+use verbatim_tests::migration::live::Plain;
+use verbatim_tests::{tools, wait_for};
+
+#[test]
+fn only_a_repeated_wave_says_that_it_had_moved() -> anyhow::Result<()> {
+    let (Some(_), Some(site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
+        return Ok(());
+    };
+    let (gateway, [old, new]) =
+        (site.gateway.bootstrap(), site.clusters.each_ref().map(|one| one.bootstrap()));
+    for (writer, topic) in [("shop", "orders"), ("clerk", "notes")] {
+        run_shell(&format!("echo record | kcat -P -b {gateway} -X client.id={writer} -t {topic}"))?
+            .success()?;
+        wait_for("writer", PATIENCE, || {
+            Ok(site.gateway.get("/status.json")?.1.contains(topic).then_some(()))
+        })?;
+    }
+    for (option, is_repeated) in [("--wave clerk", false), ("--wave clerk", true), ("--back", false)] {
+        let line = format!(
+            "verbatim migrate --direct --live --source {old} --target {new} --topics '.*' --yes {option}"
+        );
+        let printed = run_shell(&line)?.success()?;
+        ensure!(printed.contains("An earlier command had moved") == is_repeated, "{option}: {printed}");
+    }
+    Ok(())
+}
