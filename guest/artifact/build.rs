@@ -12,7 +12,7 @@ use std::env;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitCode};
 
 /// A module: the name of its constant in the generated file, its package, and the paths of its own sources,
 /// which are watched for changes.
@@ -82,7 +82,13 @@ const SHARED: &[&str] = &[
 /// The cargo profile for modules, defined in the workspace's manifest.
 const PROFILE: &str = "guest";
 
-fn main() -> Result<(), String> {
+fn main() -> ExitCode {
+    let Err(error) = generate() else { return ExitCode::SUCCESS };
+    eprintln!("{error}");
+    ExitCode::FAILURE
+}
+
+fn generate() -> Result<(), String> {
     let out_dir = PathBuf::from(variable("OUT_DIR")?);
     let workspace = workspace_dir()?;
     watch(&workspace);
@@ -103,12 +109,18 @@ fn main() -> Result<(), String> {
             }
             // A build without a network may have only the crates of the main workspace. Nothing else needs these modules.
             for rule in RULES {
-                let value = built(rule, RULES_MANIFEST).unwrap_or_else(|error| {
-                    let reason = format!("{error}; run `cargo fetch --locked --manifest-path {RULES_MANIFEST}`, then build again");
-                    println!("cargo::warning={reason}");
-                    println!("cargo::rerun-if-changed={}", out_dir.join("absent").display());
-                    format!("Err({reason:?})")
-                });
+                let value = match built(rule, RULES_MANIFEST) {
+                    Err(error) if lacks_crates(&error) => {
+                        let reason = format!(
+                            "the crates for the module {} are not available; run `cargo fetch --locked --manifest-path {RULES_MANIFEST}`, then build again",
+                            rule.package
+                        );
+                        println!("cargo::warning={reason}");
+                        println!("cargo::rerun-if-changed={}", out_dir.join("absent").display());
+                        format!("Err({reason:?})")
+                    }
+                    other => other?,
+                };
                 declare(&mut generated, rule, &value);
             }
         }
@@ -121,6 +133,13 @@ fn main() -> Result<(), String> {
     }
     let path = out_dir.join("modules.rs");
     fs::write(&path, generated).map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Returns true if cargo has stopped before compiling, because neither the network nor this machine has a crate.
+fn lacks_crates(messages: &str) -> bool {
+    const SIGNS: [&str; 4] =
+        ["failed to download", "download of", "offline mode", "which is replacing registry"];
+    !messages.contains("could not compile") && SIGNS.iter().any(|sign| messages.contains(sign))
 }
 
 /// Adds one module's constant to the generated file.
@@ -158,9 +177,10 @@ fn build(
     cargo.env("CARGO_ENCODED_RUSTFLAGS", "");
     compiler.apply(&mut cargo);
 
-    let status = cargo.status().map_err(|error| format!("cannot run cargo: {error}"))?;
-    if !status.success() {
-        return Err(format!("building the module {} failed: {status}", module.package));
+    let output = cargo.output().map_err(|error| format!("cannot run cargo: {error}"))?;
+    if !output.status.success() {
+        let messages = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("building the module {} failed: {}\n{messages}", module.package, output.status));
     }
     let file = format!("{}.wasm", module.package.replace('-', "_"));
     let path = target_dir.join(TARGET).join(PROFILE).join(file);

@@ -1,5 +1,5 @@
 //! A build without a compiler for wasm32 warns and leaves out the modules. Functions that need a module then
-//! fail with the command that installs the compiler.
+//! fail with the command that installs the compiler. A module that does not compile fails the build.
 
 use anyhow::{Context, ensure};
 use std::fs;
@@ -51,6 +51,51 @@ fn modules_are_left_out_with_a_warning() -> anyhow::Result<()> {
     let output = run::run(&mut Command::new(built), b"")?.success()?;
     assert_eq!(output, format!("module `exact-mirroring` is not built: {reason}\n"));
     Ok(())
+}
+
+#[test]
+fn a_bundled_rule_may_lack_its_crates_but_must_compile() -> anyhow::Result<()> {
+    let broken = build_rules("compile_error!(\"a mistake\");", "")?;
+    ensure!(!broken.status.success() && broken.stderr.contains("error: a mistake"), "{broken}");
+    let printed = build_rules("", "absent = '1'")?.success()?;
+    ensure!(
+        printed.contains("cargo::warning=the crates for the module json-schema are not available"),
+        printed
+    );
+    Ok(())
+}
+
+/// Runs the build script without a network, in a workspace whose first bundled rule has this source and these dependencies.
+fn build_rules(source: &str, dependencies: &str) -> anyhow::Result<run::Output> {
+    let folder = tempfile::tempdir()?;
+    let [out, rule, modules, cargo] = [
+        "target/debug/build/x/out",
+        "guest/json-schema",
+        "target/guest/wasm32-unknown-unknown/guest",
+        "cargo",
+    ]
+    .map(|path| folder.path().join(path));
+    [&out, &rule.join("src"), &modules].into_iter().try_for_each(fs::create_dir_all)?;
+    let package = "name = \"json-schema\"\nversion = \"0.1.0\"\n";
+    let rest = "[workspace]\n[profile.guest]\ninherits = 'dev'\n[dependencies]";
+    fs::write(rule.join("Cargo.toml"), format!("[package]\n{package}{rest}\n{dependencies}"))?;
+    fs::write(rule.join("Cargo.lock"), format!("version = 4\n\n[[package]]\n{package}"))?;
+    fs::write(rule.join("src/lib.rs"), source)?;
+    // The other modules are empty, and count as built.
+    for name in ["exact_mirroring", "redact", "hostile_module", "flawed_module", "suffix"] {
+        fs::write(modules.join(name).with_extension("wasm"), wat::parse_str("(module)")?)?;
+    }
+    fs::write(
+        &cargo,
+        format!("#!/bin/sh\ncase $* in *json-schema*) exec {:?} \"$@\" ;; esac\n", env!("CARGO")),
+    )?;
+    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755))?;
+    std::os::unix::fs::symlink(workspace().join("target/tools"), folder.path().join("target/tools"))?;
+    let host = run::run(Command::new("rustc").args(["--print", "host-tuple"]), b"")?.success()?;
+    let mut script = Command::new(build_script()?);
+    script.env("OUT_DIR", &out).env("CARGO", cargo).env("CARGO_NET_OFFLINE", "true");
+    script.env("CARGO_MANIFEST_DIR", folder.path().join("guest/artifact"));
+    run::run(script.env("HOST", host.trim()).env("TARGET", "none"), b"")
 }
 
 /// Returns the build script of `guest/artifact` that cargo built last.
