@@ -2,7 +2,7 @@
 
 use crate::run::Output;
 use crate::{tools, workspace};
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use serde::Deserialize;
 use serde_json::json;
 use std::fs;
@@ -17,9 +17,8 @@ use std::time::Duration;
 /// The time limit for a program, which may have to wait for brokers to start.
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// The processes that run no program at the moment (`tests/tools/kafka/Runner.java`). They end with this process, which
-/// closes their input.
-static IDLE: Mutex<Vec<Dialogue>> = Mutex::new(Vec::new());
+/// The processes that run no program at the moment (`tests/tools/kafka/Runner.java`).
+static IDLE: Pool = Pool::new();
 
 /// The result of a program in the format of the processes.
 #[derive(Deserialize)]
@@ -38,28 +37,53 @@ pub(crate) fn class_of(command: &str) -> Option<String> {
 
 /// Runs a program to its end in a process that has run others before, if there is one.
 pub(crate) fn run(class: &str, arguments: &[&str], input: &[u8]) -> anyhow::Result<Output> {
-    let idle = IDLE.lock().unwrap_or_else(PoisonError::into_inner).pop();
-    let mut runner = match idle {
-        Some(runner) => runner,
-        None => {
-            let tool = tools::find("java-runner")?.context("no java-runner")?;
-            Dialogue::start(&mut Command::new(tool.program()))?
-        }
-    };
+    let mut runner =
+        IDLE.take_or(|| Ok(Command::new(tools::find("java-runner")?.context("no java-runner")?.program())))?;
     let program = json!({"program": class, "arguments": arguments, "input": str::from_utf8(input)?});
     let Ended { status, stdout, stderr } = serde_json::from_str(&runner.ask(&program.to_string())?)?;
-    IDLE.lock().unwrap_or_else(PoisonError::into_inner).push(runner);
+    IDLE.put(runner);
     let command = format!("{class} {}", arguments.join(" "));
     // The upper byte of a wait status is the exit code.
     Ok(Output { command, status: ExitStatus::from_raw(status << 8), stdout, stderr })
 }
 
+/// Processes that wait for their next user. They end with this process, which closes their input.
+pub(crate) struct Pool(Mutex<Vec<Dialogue>>);
+
+impl Pool {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(Vec::new()))
+    }
+
+    /// Returns a waiting process, or else starts this command.
+    pub(crate) fn take_or(
+        &self,
+        command: impl FnOnce() -> anyhow::Result<Command>,
+    ) -> anyhow::Result<Dialogue> {
+        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain_mut(|one| matches!(one.child.try_wait(), Ok(None)));
+        idle.pop().map_or_else(|| Dialogue::start(&mut command()?), Ok)
+    }
+
+    fn put(&self, process: Dialogue) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(process);
+    }
+
+    /// Keeps a process if it confirms this last line, and kills it otherwise.
+    pub(crate) fn put_after(&self, line: &str, mut process: Dialogue) -> anyhow::Result<()> {
+        let response = process.ask(line)?;
+        ensure!(response == "done", "{line}: {response}");
+        self.put(process);
+        Ok(())
+    }
+}
+
 /// A running program that answers each line of its input by another line. It is killed when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Dialogue {
-    child: Child,
+    pub(crate) child: Child,
     input: ChildStdin,
-    responses: Receiver<String>,
+    responses: Mutex<Receiver<String>>,
 }
 
 impl Dialogue {
@@ -74,7 +98,7 @@ impl Dialogue {
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
         let (sender, responses) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Ok(Self { child, input, responses })
+        Ok(Self { child, input, responses: Mutex::new(responses) })
     }
 
     /// Returns the response to a line.
@@ -86,7 +110,7 @@ impl Dialogue {
 
     /// Returns the next line of the program.
     pub(crate) fn response(&mut self) -> anyhow::Result<String> {
-        Ok(self.responses.recv_timeout(PATIENCE)?)
+        Ok(self.responses.get_mut().unwrap_or_else(PoisonError::into_inner).recv_timeout(PATIENCE)?)
     }
 }
 

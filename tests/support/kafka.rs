@@ -4,31 +4,33 @@ mod format;
 pub mod maker;
 pub mod operator;
 pub mod premise;
+mod process;
 pub mod secured;
 mod shared;
 pub mod sources;
 pub mod target;
 pub mod zookeeper;
 
-use crate::bench::JAVA_OPTIONS;
 use crate::client::Client;
 use crate::host::free_address;
 use crate::proxy::Proxy;
-use crate::run;
 use crate::tools::{self, Tool};
 use anyhow::{Context, ensure};
 pub use format::Data;
-use rustix::process::{Pid, Signal, kill_process};
+use process::Process;
+use rustix::process::Signal;
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
 /// A setting for brokers with thousands of partitions, which need Java's optimizing compiler and a larger heap.
 pub const STRONG: &str = "java=strong";
+
+/// A setting with which an idle controller writes no empty records, which each broker would have to apply.
+pub(crate) const QUIET: &str = "metadata.max.idle.interval.ms=0";
 
 /// The time limit for starting and stopping a broker.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -53,7 +55,7 @@ pub const LIVELY: &[&str] = &[
 /// whenever a busy machine delays its heartbeats.
 pub const STEADY: &[&str] = &["broker.session.timeout.ms=60000", "transaction.max.timeout.ms=3600000"];
 
-/// Running brokers with the ids 1, 2 and so on, which are killed when they are dropped. The first one is also the
+/// Running brokers with the ids 1, 2 and so on, which end when they are dropped. The first one is also the
 /// controller, so it must not be stopped if there are others. With the setting `controllers=all`, each of them is one.
 #[derive(Debug)]
 pub struct Kafka {
@@ -70,7 +72,7 @@ struct Broker {
     address: SocketAddr,
     /// The address of its controller, if it is one.
     controller: Option<SocketAddr>,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Kafka {
@@ -136,7 +138,7 @@ impl Kafka {
         let is_controller = |id| id == 1 || settings.contains(&"controllers=all");
         let broker = |id| {
             let controller = is_controller(id).then(free_address).transpose()?;
-            Ok(Broker { id, address: free_address()?, controller, child: None })
+            Ok(Broker { id, address: free_address()?, controller, process: None })
         };
         let brokers = (1..=brokers).map(broker).collect::<anyhow::Result<Vec<_>>>()?;
         brokers.first().into_iter().for_each(|first| known(first.address));
@@ -200,7 +202,11 @@ impl Kafka {
     /// Fails if the broker is not running.
     pub fn process(&self, id: usize) -> anyhow::Result<u32> {
         let broker = self.brokers.iter().find(|broker| broker.id == id);
-        Ok(broker.and_then(|broker| broker.child.as_ref()).context("the broker is not running")?.id())
+        Ok(broker
+            .and_then(|broker| broker.process.as_ref())
+            .context("the broker is not running")?
+            .child()
+            .id())
     }
 
     /// Stops the only broker and returns its data.
@@ -221,15 +227,13 @@ impl Kafka {
         })
     }
 
-    /// Stops a broker with SIGTERM, so that it hands over its partitions first.
+    /// Stops a broker as SIGTERM does, so that it hands over its partitions first.
     ///
     /// # Errors
     /// Fails if the broker is not running or does not end in time.
     pub fn stop(&mut self, id: usize) -> anyhow::Result<()> {
-        let mut child = self.broker(id)?.child.take().context("the broker is not running")?;
-        kill_process(Pid::from_child(&child), Signal::TERM)?;
-        run::wait(&mut child, PATIENCE).with_context(|| self.log_of(id))?;
-        Ok(())
+        let process = self.broker(id)?.process.take().context("the broker is not running")?;
+        process.stop().with_context(|| self.log_of(id))
     }
 
     /// Kills a broker with SIGKILL.
@@ -237,10 +241,7 @@ impl Kafka {
     /// # Errors
     /// Fails if the broker is not running.
     pub fn kill(&mut self, id: usize) -> anyhow::Result<()> {
-        let mut child = self.broker(id)?.child.take().context("the broker is not running")?;
-        child.kill()?;
-        child.wait()?;
-        Ok(())
+        self.broker(id)?.process.take().map(drop).context("the broker is not running")
     }
 
     /// Freezes a broker with SIGSTOP, or resumes it with SIGCONT. While it is frozen, its connections stay open but
@@ -249,8 +250,8 @@ impl Kafka {
     /// # Errors
     /// Fails if the broker is not running.
     pub fn freeze(&mut self, id: usize, frozen: bool) -> anyhow::Result<()> {
-        let child = self.broker(id)?.child.as_ref().context("the broker is not running")?;
-        Ok(kill_process(Pid::from_child(child), if frozen { Signal::STOP } else { Signal::CONT })?)
+        let process = self.broker(id)?.process.as_ref().context("the broker is not running")?;
+        process.signal(if frozen { Signal::STOP } else { Signal::CONT })
     }
 
     /// Starts a stopped or killed broker with its previous address and data, and waits until it responds.
@@ -268,7 +269,7 @@ impl Kafka {
     /// Fails with the broker's log if it does not start.
     pub fn add_broker(&mut self) -> anyhow::Result<SocketAddr> {
         let (others, address) = (self.brokers.len(), free_address()?);
-        self.brokers.push(Broker { id: others + 1, address, controller: None, child: None });
+        self.brokers.push(Broker { id: others + 1, address, controller: None, process: None });
         self.format(others, None)?;
         self.start_again(others + 1)?;
         self.wait_until_known().map(|()| address)
@@ -371,20 +372,8 @@ impl Kafka {
     }
 
     fn spawn(&mut self, id: usize) -> anyhow::Result<()> {
-        let log = self.folder.path().join(format!("broker-{id}.log"));
-        let log = File::options().append(true).create(true).open(log)?;
-        let mut command = Command::new(self.server.program());
-        command.arg(self.properties_of(id)).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        // A setting such as `-Dname=value` is a system property of Java.
-        let settings = fs::read_to_string(self.properties_of(id))?;
-        command.envs(
-            settings.lines().find(|line| line.starts_with("-D")).map(|line| ("JDK_JAVA_OPTIONS", line)),
-        );
-        command.envs(
-            settings.contains(STRONG).then_some((JAVA_OPTIONS, "-XX:TieredStopAtLevel=4 -Xms2g -Xmx2g")),
-        );
-        let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
-        self.broker(id)?.child = Some(child);
+        let process = Process::spawn(self.server.program(), &self.properties_of(id))?;
+        self.broker(id)?.process = Some(process);
         Ok(())
     }
 
@@ -392,7 +381,7 @@ impl Kafka {
         crate::wait_for("answer of the broker", PATIENCE, || {
             let broker = self.broker(id)?;
             let address = broker.address;
-            let ended = broker.child.as_mut().context("the broker was not started")?.try_wait()?.is_some();
+            let ended = broker.process.as_mut().context("the broker was not started")?.has_ended()?;
             ensure!(!ended, "broker {id} ended\n{}", self.log_of(id));
             Ok(TcpStream::connect(address).ok().map(drop))
         })
@@ -425,10 +414,10 @@ impl Broker {
 
 impl Drop for Kafka {
     fn drop(&mut self) {
-        for child in self.brokers.iter_mut().filter_map(|broker| broker.child.as_mut()) {
-            // The broker may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        std::thread::scope(|scope| {
+            for process in self.brokers.iter_mut().filter_map(|broker| broker.process.take()) {
+                scope.spawn(|| process.discard());
+            }
+        });
     }
 }

@@ -107,8 +107,7 @@ pub fn wait_for<T>(
     probe: impl FnMut() -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
     // Benchmarks measure their waits.
-    let is_benchmark = programs::profile_folder()?.ends_with("release");
-    poll(what, patience, if is_benchmark { SHORTEST_PAUSE } else { LONGEST_PAUSE }, probe)
+    poll(what, patience, if programs::is_benchmark()? { SHORTEST_PAUSE } else { LONGEST_PAUSE }, probe)
 }
 
 /// Works like [`wait_for`], but never slows down, for a state that passes quickly.

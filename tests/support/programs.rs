@@ -28,7 +28,11 @@ pub fn verbatim() -> anyhow::Result<&'static Path> {
 fn find(folder: &Path, file: &str) -> anyhow::Result<PathBuf> {
     let program = folder.join(file);
     let profile = folder.file_name().and_then(|name| name.to_str()).filter(|name| *name != "debug");
-    let build = format!("cargo build --profile {} --bin verbatim", profile.unwrap_or("dev"));
+    let build = match profile.unwrap_or("dev") {
+        "quick" => "make quick".to_owned(),
+        "release" => "make build".to_owned(),
+        other => format!("cargo build --profile {other} --bin verbatim"),
+    };
     ensure!(program.is_file(), "{} does not exist: build it with `{build}`", program.display());
     let target = folder.parent().unwrap_or(folder);
     if let Some(newer) = newer_source(&program, target)? {
@@ -70,6 +74,10 @@ pub fn profile_folder() -> anyhow::Result<PathBuf> {
     test.ancestors().nth(2).map(Path::to_path_buf).context("the test is not in a target folder")
 }
 
+pub(crate) fn is_benchmark() -> anyhow::Result<bool> {
+    Ok(profile_folder()?.ends_with("release"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -81,7 +89,7 @@ mod tests {
         fs::create_dir(&release)?;
         let error = find(&release, "verbatim").map_err(|error| error.to_string());
         let error = error.err().context("it was found")?;
-        ensure!(error.contains("`cargo build --profile release --bin verbatim`"), "{error}");
+        ensure!(error.contains("`make build`"), "{error}");
         fs::write(release.join("verbatim"), "")?;
         ensure!(find(&release, "verbatim")? == release.join("verbatim"));
         Ok(())

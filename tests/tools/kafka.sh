@@ -5,14 +5,12 @@
 
 source="$here/kafka"
 kafka="$tools/kafka"
-inputs="$0 $source/pom.xml $(echo "$source"/*.java) $source/simplelogger.properties"
+set -- "$0" "$source/pom.xml" "$source"/*.java "$source/simplelogger.properties" "$here/broker/ReusableBroker.java" "$here/readers/Reader.java"
 
-# shellcheck disable=SC2086
-if current kafka $inputs && have java; then
+if current kafka "$@" && have java; then
     exit 0
 fi
-have javac || apt_install default-jdk-headless || fail "a JDK (17 or later) is not installed; the tests with Kafka will be skipped"
-have mvn || apt_install maven || fail "Maven (mvn) is not installed; the tests with Kafka will be skipped"
+sh "$here/prerequisites.sh" kafka
 
 if ! current kafka-jars "$source/pom.xml"; then
     say "downloading Apache Kafka with Maven (about 65 MB)"
@@ -22,13 +20,15 @@ if ! current kafka-jars "$source/pom.xml"; then
         -Dmaven.wagon.rto=60000 -Daether.connector.connectTimeout=20000 -Daether.connector.requestTimeout=60000 \
         dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$kafka/libs" >"$tools/kafka.log" 2>&1; then
         tail -n 5 "$tools/kafka.log" >&2
-        fail "cannot download Apache Kafka; its tests will be skipped"
+        fail "cannot download Apache Kafka"
     fi
     done_with kafka-jars "$source/pom.xml"
 fi
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 javac -d "$scratch/classes" -cp "$kafka/libs/*" "$source"/*.java
+javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$scratch/classes" -cp "$kafka/libs/*" \
+    "$here/broker/ReusableBroker.java" "$here/readers/Reader.java"
 cp "$source/simplelogger.properties" "$scratch/classes/"
 jar --create --file "$kafka/libs/test-programs.jar" -C "$scratch/classes" .
 
@@ -39,7 +39,7 @@ command_for() {
     cat >"$tools/bin/$1" <<END
 #!/bin/sh
 here=\$(cd "\$(dirname "\$0")/../kafka" && pwd)
-exec java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Xlog:disable \\
+exec java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -XX:+UseTransparentHugePages -Xlog:disable \\
     "\${JAVA_ARCHIVE:--XX:SharedArchiveFile=\$here/${3:-tool}.jsa}" \\
     -cp "\$here/libs/*" $2 "\$@"
 END
@@ -62,6 +62,7 @@ command_for kafka-producer-perf-test org.apache.kafka.tools.ProducerPerformance
 command_for kafka-dump-log org.apache.kafka.tools.DumpLogSegments
 command_for kafka-storage kafka.tools.StorageTool
 command_for kafka-server kafka.Kafka server
+command_for java-reusable-broker ReusableBroker server
 command_for java-create-topic CreateTopic
 command_for java-read-records ReadRecords
 command_for java-basics Basics
@@ -71,6 +72,7 @@ command_for java-group-member GroupMember
 command_for java-paced Paced
 command_for java-sequence Sequence
 command_for java-move-at-each-stop MoveAtEachStop
+command_for reader-java Reader
 command_for java-runner Runner
 
 # run MAIN-CLASS ARGUMENT...: prints a program for Runner.
@@ -116,6 +118,5 @@ archive 29193 29192 >"$tools/kafka.log" 2>&1 || true
 [ -f "$kafka/server.jsa" ] && [ -f "$kafka/tool.jsa" ] || say "cannot create the class archives: Kafka will start more slowly"
 
 "$tools/bin/kafka-topics" --version >"$tools/kafka.log" 2>&1 || fail "cannot start Kafka's tools, see $tools/kafka.log"
-# shellcheck disable=SC2086
-done_with kafka $inputs
+done_with kafka "$@"
 say "Apache Kafka $(cut -d ' ' -f 1 "$tools/kafka.log") is installed in target/tools/kafka"

@@ -1,17 +1,12 @@
 #!/bin/sh
 # Installs the programs in readers/ into target/tools/readers, with a command reader-CLIENT in target/tools/bin for each
-# client. They build on the results of kafka.sh, python.sh and node.sh.
+# client. kafka.sh installs the one for Java. They build on the results of python.sh and node.sh.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
 source="$here/readers"
 folder="$tools/readers"
 mkdir -p "$folder"
-
-install_java() {
-    javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$tools/kafka/libs/*" "$source/Reader.java" || return
-    launcher reader-java "java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp \"\$tools/readers:\$tools/kafka/libs/*\" Reader"
-}
 
 install_python() {
     limit 300 "$tools/python/bin/pip" install --quiet --upgrade --only-binary :all: --target "$folder/old" \
@@ -51,8 +46,7 @@ install() {
 }
 
 failed=
-install java "$source/Reader.java"
 install python "$source"/*.py "$source/requirements.txt"
 install node "$source/kafkajs.cjs"
 install go "$source"/go/*.*
-[ -z "$failed" ] || fail "the tests will omit readers that cannot be installed; see$failed"
+[ -z "$failed" ] || fail "cannot install all readers; see$failed"

@@ -1,15 +1,17 @@
 //! The program that changes and inspects a cluster with Kafka's own clients. Its commands are documented in
 //! `tests/tools/operator/Operator.java`.
 
-use crate::java::Dialogue;
+use crate::java::{Dialogue, Pool};
 use crate::{programs, run, tools, workspace};
 use anyhow::{Context, anyhow};
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The running program, which is killed when it is dropped.
+static IDLE: Pool = Pool::new();
+
+/// The running program, which closes its connections at once when it is dropped.
 #[derive(Debug)]
-pub struct Operator(Dialogue);
+pub struct Operator(Option<Dialogue>);
 
 impl Operator {
     /// Starts the program for a cluster or a host.
@@ -30,9 +32,10 @@ impl Operator {
             "-cp",
             class_path,
             "Operator",
-            bootstrap,
         ]);
-        Ok(Self(Dialogue::start(&mut command)?))
+        let mut operator = Self(Some(IDLE.take_or(|| Ok(command))?));
+        operator.run(&format!("connect {bootstrap}"))?;
+        Ok(operator)
     }
 
     /// Runs commands in order, one for each line, and returns the result of the last one.
@@ -42,7 +45,7 @@ impl Operator {
     pub fn run(&mut self, commands: &str) -> anyhow::Result<String> {
         let mut lines = commands.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.try_fold(String::new(), |_, line| {
-            let response = self.0.ask(line)?;
+            let response = self.0.as_mut().context("no process")?.ask(line)?;
             response.strip_prefix("done ").map(str::to_owned).context(response)
         })
     }
@@ -53,6 +56,12 @@ impl Operator {
     /// As [`Operator::run`].
     pub fn number(&mut self, commands: &str) -> anyhow::Result<i64> {
         Ok(self.run(commands)?.parse()?)
+    }
+}
+
+impl Drop for Operator {
+    fn drop(&mut self) {
+        _ = self.0.take().map(|process| IDLE.put_after("close", process));
     }
 }
 

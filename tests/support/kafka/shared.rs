@@ -41,14 +41,9 @@ impl Kafka {
 
     /// Kills the broker at the end of this process, and removes its folder and the other one.
     fn end_with_this_process(&self, other: Option<&Path>) -> anyhow::Result<()> {
-        let broker = self
-            .brokers
-            .first()
-            .and_then(|broker| broker.child.as_ref())
-            .context("the broker is not running")?;
         let mut command = Command::new("sh");
         command
-            .args(["-c", CLEAN_UP, "clean-up", &broker.id().to_string()])
+            .args(["-c", CLEAN_UP, "clean-up", &self.process(1)?.to_string()])
             .arg(self.folder.path())
             .args(other);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());

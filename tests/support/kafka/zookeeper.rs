@@ -65,6 +65,7 @@ impl OldKafka {
             self.zookeeper_address,
             settings.join("\n")
         );
+        super::process::count_start("new")?;
         let (address, broker) = (self.address, self.spawn("kafka.Kafka", &properties)?);
         let broker = self.broker.insert(broker);
         let client = crate::wait_for("answer of the broker", PATIENCE, || {

@@ -43,10 +43,11 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Changes and inspects a cluster with Kafka's own clients: BOOTSTRAP. Each line of the input is a command, and is answered
+ * Changes and inspects a cluster with Kafka's own clients. Each line of the input is a command, and is answered
  * by "done" with the result, or "failed" with the reason. A change is answered once a broker shows it.
  *
  * <pre>
+ * connect BOOTSTRAP          close                    (the first and the last command for a cluster)
  * create TOPIC PARTITIONS REPLICAS [KEY=VALUE ...]    grow TOPIC PARTITIONS       delete TOPIC
  * set TOPIC,.. KEY [VALUE]   default KEY VALUE        setting TOPIC KEY           replicas TOPIC
  * write TOPIC PARTITION COUNT [BYTES]                 put TOPIC KEY [VALUE]       keys TOPIC
@@ -78,11 +79,21 @@ public final class Operator {
     }
 
     public static void main(String[] arguments) throws Exception {
-        Operator operator = new Operator(arguments[0]);
+        Operator operator = null;
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = input.readLine(); line != null; line = input.readLine()) {
             try {
-                System.out.println("done " + operator.run(line.split(" ")));
+                String[] words = line.split(" ");
+                if (words[0].equals("connect")) {
+                    operator = new Operator(words[1]);
+                    System.out.println("done " + words[1]);
+                } else if (words[0].equals("close")) {
+                    operator.producers.values().forEach(producer -> producer.close(Duration.ZERO));
+                    operator.admin.close(Duration.ZERO);
+                    System.out.println("done");
+                } else {
+                    System.out.println("done " + operator.run(words));
+                }
             } catch (Exception error) {
                 System.out.println("failed " + line + ": " + error);
             }

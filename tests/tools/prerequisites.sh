@@ -1,0 +1,90 @@
+#!/bin/sh
+# prerequisites.sh build|kafka|test|system: checks the programs that the other scripts cannot put into target/tools. Each level
+# includes the earlier ones. As root on Debian, it installs the missing packages. Otherwise it prints one line that does so.
+# shellcheck source=tests/tools/common.sh
+. "$(dirname "$0")/common.sh"
+
+[ "$(uname -s)" = Linux ] || fail "Verbatim needs Linux; on $(uname -s), use a virtual machine or a container"
+
+# lacks PROGRAM PACKAGE...: notes a program that Debian has.
+lacks() {
+    missing="$missing, $1"
+    shift
+    packages="$packages $*"
+}
+
+# lacks_other PROGRAM COMMAND: notes a program that Debian lacks, or has in too old a version.
+lacks_other() {
+    missing="$missing, $1"
+    commands="$commands && $2"
+}
+
+# is_at_least VERSION COMMAND...: succeeds if the first version that the command prints is high enough.
+is_at_least() {
+    least=$1
+    shift
+    have "$1" || return 1
+    printf '%s\n' "$least" "$("$@" 2>/dev/null | grep -Eo '[0-9]+([.][0-9]+)*' | head -n 1)" | sort -V -C
+}
+
+builds_for_wasi() {
+    for target in wasm32-wasip1 wasm32-wasi; do
+        printf '#include <stdio.h>\nint main(void) { return 0; }\n' |
+            "$1" --target="$target" -x c -o "$tools/clang-probe.wasm" - 2>/dev/null && return 0
+    done
+    return 1
+}
+
+# Scripts unpack Debian's packages without root, but only root can download their lists.
+can_unpack() { [ -x "$tools/bin/$1" ] || apt-cache show "$2" >/dev/null 2>&1; }
+
+# shellcheck disable=SC2016 # The user's shell expands the variables.
+check() {
+    missing='' packages='' commands=''
+    have cc || lacks "a C compiler" gcc libc6-dev
+    rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$workspace/Cargo.toml")
+    if ! is_at_least "$rust" rustc --version || ! have cargo; then
+        have rustup || have curl || lacks curl curl
+        have rustup || lacks_other rustup 'curl -fsSL https://sh.rustup.rs | sh -s -- -y && . "$HOME/.cargo/env"'
+        lacks_other "Rust $rust" "rustup toolchain install $rust && rustup override set $rust"
+    fi
+    [ "$1" != build ] || return 0
+
+    is_at_least 17 javac --version || lacks "a JDK from version 17 on" default-jdk-headless
+    have mvn || lacks Maven maven
+    if [ -z "$missing" ]; then
+        is_at_least 17 java --version || lacks_other "Java 17 as the command java" "sudo update-alternatives --config java"
+        [ -z "${JAVA_HOME:-}" ] || [ -x "$JAVA_HOME/bin/java" ] || lacks_other "a JDK in JAVA_HOME" "unset JAVA_HOME"
+    fi
+    [ "$1" != kafka ] || return 0
+
+    [ -x /bin/kill ] || lacks kill procps
+    have openssl || lacks OpenSSL openssl
+    have kcat || can_unpack kcat kcat || lacks kcat kcat
+    [ "$1" != test ] || return 0
+
+    is_debian || fail "the system tests unpack packages of Debian; run them on Debian, for example in a container"
+    can_unpack haproxy haproxy || lacks "Debian's package lists"
+    have curl || lacks curl curl
+    have git || lacks git git
+    python3 -c 'import ensurepip' 2>/dev/null || lacks "Python with venv" python3 python3-venv
+    { have node && have npm; } || lacks Node nodejs npm
+    if ! builds_for_wasi "${CC:-clang}"; then
+        builds_for_wasi clang || lacks "clang for WASI" clang lld wasi-libc libclang-rt-dev-wasm32
+        [ "${CC:-clang}" = clang ] || lacks_other "support for WASI in CC=$CC" "unset CC"
+    fi
+    have micromamba || lacks_other micromamba 'curl -fsSL https://micro.mamba.pm/install.sh | bash && PATH="$HOME/.local/bin:$PATH"'
+    is_at_least 1.26 go version ||
+        lacks_other "Go 1.26" 'micromamba create -y -p "$HOME/.local/go" -c conda-forge go-nocgo=1.26 && PATH="$HOME/.local/go/bin:$PATH"'
+}
+
+check "$1"
+# shellcheck disable=SC2086
+if [ -n "$packages" ] && is_debian && apt_update && apt_install $packages; then
+    check "$1"
+fi
+[ -n "$missing" ] || exit 0
+[ -z "$packages" ] || commands=" && sudo apt-get update && sudo apt-get install -y$packages$commands"
+say "missing: ${missing#, }. On Debian, this line installs all of it:"
+printf '\n    %s\n\n' "${commands# && }" >&2
+exit 1
