@@ -3,20 +3,20 @@
 # dependencies again with other features. Tools other than Rust, make and a C compiler are installed in target/tools.
 
 CARGO ?= cargo
+QUICK_PROGRAM = $(or $(CARGO_TARGET_DIR),target)/quick/verbatim
 QUICK = --locked --profile quick --workspace
 # The bundled rules json-schema and schema-registry have a workspace of their own.
 RULES = --manifest-path guest/json-schema/Cargo.toml
 NATIVE_RULES = --locked $(RULES) --target-dir target/guest --workspace
 
-# Shortens the compilation of unit tests. A wrapper of your own, such as sccache, takes precedence.
-UNOPTIMIZED_TESTS = RUSTC_WRAPPER="$${RUSTC_WRAPPER:-$(CURDIR)/tests/tools/unoptimized-tests.sh}"
+# Only linters and benchmarks compile criterion. `--all-targets` leaves out the suites.
+CHECKED = $(QUICK) --features verbatim-tests/criterion
+CLIPPY = $(CARGO) clippy $(CHECKED) --all-targets -- -D warnings && $(CARGO) clippy $(CHECKED) --test suites -- -D warnings
 
-# Tests spend half of their time waiting for other programs.
-TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
-
-# These suites switch gateways within the default hold. They run after the others, and only two tests at a time.
-SWITCHING = live:: gateway_differential:: gateway_state:: waves::
-RUN_TESTS = $(CARGO) test $(QUICK) --no-fail-fast
+# A test fails if its tool is missing.
+COUNTED = CARGO="$(CARGO)" VERBATIM_REQUIRE_TOOLS=1 sh tests/tools/count.sh
+MAIN_TOOLS = kafka kcat
+SYSTEM_TOOLS = kerberos python node go prometheus haproxy kubernetes registry readers defaults applications ../compat/franz-go ../compat/kafka-python
 
 # The tests in the folders `tests` of guest/, host/compression, host/engine and host/log. They depend on few crates, so that
 # after most changes they need not be compiled again.
@@ -26,49 +26,56 @@ BENCH ?= *
 FUZZ_SECONDS ?= 60
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quick demo demo-kafka prepare test check tools soak fuzz bench plot lint docs book package portable binary wheel deb image clean
+.PHONY: help setup build quick demo demo-kafka prepare test test-system check tools soak fuzz bench plot lint docs book package portable binary wheel deb image clean
 
 help: ## list the commands
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
 
 setup: ## find or install a Rust compiler for the modules (wasm32)
+	@sh tests/tools/prerequisites.sh build
 	@sh tests/tools/wasm-compiler.sh
 
 build: setup ## build the fully optimized command target/release/verbatim
 	$(CARGO) build --locked --release --package verbatim
 
 quick: setup ## build the command target/quick/verbatim, which is slower but compiles faster
-	$(CARGO) build $(QUICK) --bin verbatim
+	$(CARGO) build $(QUICK) --timings --bin verbatim
 
 demo: quick ## demonstrate the main features with temporary data
-	target/quick/verbatim demo
+	"$(QUICK_PROGRAM)" demo
 
-demo-kafka: quick ## move a running consumer and then its producer between two Apache Kafka clusters on this machine; requires Java
+demo-kafka: ## move a running consumer and then its producer between two Apache Kafka clusters on this machine; requires Java
 	@sh tests/tools/kafka.sh
-	@VERBATIM_BIN="$(CURDIR)/target/quick/verbatim" bash docs/examples/demo-kafka.sh
+	@$(MAKE) --no-print-directory quick
+	@VERBATIM_BIN="$(QUICK_PROGRAM)" bash docs/examples/demo-kafka.sh
 
-# The tools are installed during the compilation, because their installation does not use all cores.
-prepare: setup ## compile the tests and install their tools, without running them
-	@$(MAKE) --no-print-directory tools & $(UNOPTIMIZED_TESTS) $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
+test: ## test the crates, the modules, simulated migrations, and each main job with Apache Kafka
+	@sh tests/tools/prerequisites.sh test
+	@for tool in $(MAIN_TOOLS); do sh tests/tools/$$tool.sh || exit; done
+	@$(MAKE) --no-print-directory prepare
+	@$(COUNTED) sh tests/tools/test.sh main
 
-test: prepare ## run all tests except the long ones, including those with real clients
-	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh sh -c '$(RUN_TESTS) -- $(SWITCHING:%=--skip %); \
-		status=$$?; $(CARGO) test $(NATIVE_RULES) --test rule || status=$$?; \
-		$(RUN_TESTS) --tests -- --test-threads 2 $(SWITCHING) && exit $$status'
+test-system: tools ## run all other tests except the long ones: more clients, secured clusters and faults
+	@$(MAKE) --no-print-directory quick
+	@$(COUNTED) sh tests/tools/test.sh system
+
+prepare: setup ## compile the tests without running them
+	$(CARGO) test $(QUICK) --timings --no-run --test '*'
+	$(CARGO) test $(QUICK) --timings --no-run --tests
 
 check: setup ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
+	$(CLIPPY)
 	$(CARGO) test $(QUICK) --quiet $(FAST_TESTS:%=--test %)
 
-tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus, HAProxy, Kubernetes, a schema registry); tests without their tool are skipped
-	@for tool in clang kcat kerberos kafka python node go prometheus haproxy kubernetes registry readers defaults applications; do sh tests/tools/$$tool.sh || true; done
-	@sh tests/tools/kafka-version.sh 3.7.2 || true
-	@sh tests/tools/zookeeper.sh 2.8.2 || true
-	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
+tools: ## install the tools of test-system (Apache Kafka, clients, their test suites, Prometheus, HAProxy, Kubernetes, a schema registry)
+	@sh tests/tools/prerequisites.sh system
+	@for tool in $(MAIN_TOOLS) $(SYSTEM_TOOLS); do sh tests/tools/$$tool.sh || exit; done
+	@sh tests/tools/kafka-version.sh 3.7.2
+	@sh tests/tools/zookeeper.sh 2.8.2
 
-soak: prepare ## run all tests at their full length, or some parts of them, as in `make soak PARTS="migrate direct"`
-	@CARGO=$(CARGO) sh tests/tools/count.sh sh tests/tools/soak.sh $(PARTS)
+soak: tools prepare ## run all tests at their full length, or some parts of them, as in `make soak PARTS="migrate direct"`
+	@$(COUNTED) sh tests/tools/soak.sh $(PARTS)
 
 fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FUZZ="jaas log"`
 	@sh tests/tools/fuzz.sh $(FUZZ_SECONDS) $(FUZZ)
@@ -76,19 +83,20 @@ fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FU
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
 	@for tool in kafka mirrormaker python applications go kcat; do sh tests/tools/$$tool.sh || exit; done
 	@sh tests/tools/kroxylicious.sh || true
-	$(CARGO) bench --locked --workspace --bench '$(BENCH)'
+	$(CARGO) bench --locked --workspace --exclude verbatim-simulation --features verbatim-tests/criterion --bench '$(BENCH)'
 
 plot: ## draw the comparison with MirrorMaker 2 in docs/images
 	@sh tests/tools/linters.sh
 	target/tools/lint/bin/python tests/benches/plot.py
 
-lint: setup ## check Rust, Python, shell scripts and the licenses of dependencies; warnings are errors
+lint: setup ## check Rust, Python, shell scripts, documentation and the licenses of dependencies; warnings are errors
 	@sh tests/tools/linters.sh
 	@sh tests/tools/lint.sh
 	target/tools/cargo-deny/bin/cargo-deny --locked check licenses bans sources
 	target/tools/cargo-deny/bin/cargo-deny --locked $(RULES) check --allow license-exception-not-encountered licenses bans sources
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
+	$(CLIPPY)
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(CHECKED) --no-deps
 	$(CARGO) fmt $(RULES) --all --check
 	$(CARGO) clippy $(NATIVE_RULES) --all-targets -- -D warnings
 

@@ -11,7 +11,7 @@ suite="$tools/franz-go"
 
 fetch() {
     [ "$(cat "$suite/version" 2>/dev/null)" != "$version $sum" ] || return 0
-    have go || fail "Go is not installed; the tests of franz-go will be skipped"
+    have go || fail "Go is not installed"
     rm -rf "$suite"
     mkdir -p "$suite"
     say "downloading and compiling the tests of franz-go $version (about a minute)"

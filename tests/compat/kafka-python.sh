@@ -11,7 +11,7 @@ python="$tools/python/bin/python"
 
 fetch() {
     current kafka-python "$0" "$here/python/requirements.txt" "$workspace/tests/compat/kafka_python"/*.py && return 0
-    [ -x "$python" ] || fail "target/tools/python does not exist; the tests of kafka-python will be skipped"
+    [ -x "$python" ] || fail "target/tools/python does not exist"
     say "downloading the tests of kafka-python $version"
     rm -rf "$suite"
     mkdir -p "$suite/no-kafka"

@@ -1,7 +1,6 @@
 //! The whole-system tests: a real host with real clients, crashes and misbehaving peers.
 //!
-//! `make test` runs them, `make soak` runs the long ones at full length. A test without its tool is skipped, which is
-//! announced.
+//! `make test` runs the main ones, `make test-system` the others, and `make soak` also the long ones.
 
 mod access;
 mod bombs;

@@ -1,6 +1,7 @@
 //! Compares README.md and the first page of the manual with the program: the output of the demo, its image, the
 //! commands to try by hand, and those of make. Set `VERBATIM_UPDATE_DOCS=1` to update the output and the image.
 
+mod make;
 mod options;
 
 use anyhow::{Context, ensure};
@@ -73,46 +74,6 @@ fn the_commands_to_try_by_hand_work() -> anyhow::Result<()> {
         ["created topic orders", "wrote 2 records", "100 one\n101 two\n", "offsets 100..=101", "epoch 5"]
     {
         ensure!(printed.contains(part), "no {part:?} in {printed}");
-    }
-    Ok(())
-}
-
-#[test]
-fn make_help_lists_every_target() -> anyhow::Result<()> {
-    let help =
-        run::run(Command::new("make").args(["--silent", "help"]).current_dir(workspace()), b"")?.success()?;
-    let mut listed: Vec<&str> = help.lines().filter_map(|line| line.split(' ').next()).collect();
-    let makefile = fs::read_to_string(workspace().join("Makefile"))?;
-    let targets = makefile.lines().find_map(|line| line.strip_prefix(".PHONY: ")).context("no .PHONY")?;
-    let mut targets: Vec<&str> = targets.split(' ').collect();
-    listed.sort_unstable();
-    targets.sort_unstable();
-    assert_eq!(listed, targets);
-    Ok(())
-}
-
-#[test]
-fn make_test_ends_with_the_numbers_of_tests_and_the_missing_tools() -> anyhow::Result<()> {
-    let result = |passed, failed| {
-        format!("test result: ok. {passed} passed; {failed} failed; 1 ignored; 0 measured\n")
-    };
-    let skipped = "SKIPPED a::b: kcat is neither in target/tools\n\
-                   test c ... SKIPPED a::b: go is neither in target/tools\n\
-                   SKIPPED d: this needs root\n\
-                   NOT RUN e: the steps with node, because node is neither in target/tools\n";
-    for (printed, code, expected) in [
-        (result(3, 0) + &result(4, 0), 0, "7 passed, 0 failed, 2 skipped; missing tools: none"),
-        (
-            format!("{skipped}{}{skipped}{}", result(3, 0), result(1, 2)),
-            101,
-            "1 passed, 2 failed, 5 skipped; missing tools: kcat, go, node",
-        ),
-        ("error: could not compile\n".to_owned(), 101, "0 passed, 1 failed, 0 skipped; missing tools: none"),
-    ] {
-        let mut count = Command::new("sh");
-        count.arg(workspace().join("tests/tools/count.sh")).args(["sh", "-c", &format!("cat; exit {code}")]);
-        let output = run::run(&mut count, printed.as_bytes())?;
-        assert_eq!((output.stdout, output.status.code()), (format!("{printed}{expected}\n"), Some(code)));
     }
     Ok(())
 }

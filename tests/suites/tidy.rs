@@ -4,6 +4,7 @@
 mod fields;
 mod links;
 mod modules;
+mod targets;
 mod wording;
 
 use anyhow::{Context, ensure};
@@ -78,7 +79,7 @@ const AT_HOME: &[(&str, &str)] = &[
     ("hyper", "host/monitor host/net"),
     (
         "tokio",
-        "host/admin host/broker host/cli host/client host/gateway host/metadata host/mirror host/modules host/monitor host/net host/protocol host/switch tests tests/sim",
+        "host/admin host/broker host/cli host/client host/gateway host/metadata host/mirror host/modules host/monitor host/net host/protocol host/switch tests tests/sim tests/simulation",
     ),
     ("zstd", "host/compression tests"),
 ];

@@ -9,14 +9,34 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 
 /// The time limit for starting and stopping a gateway.
 const PATIENCE: Duration = Duration::from_secs(240);
 const ANY_PORT: &str = "127.0.0.1:0";
+
+/// The lease and the other waits of gateways and commands. No command may have shorter ones than its gateways.
+#[derive(Debug, Clone, Copy)]
+pub enum Timings {
+    /// Those that users have.
+    Usual,
+    /// Those for tests without elections. Benchmarks keep the usual ones.
+    Short,
+}
+
+impl Timings {
+    /// Returns the command with these timings.
+    pub fn of(self, mut command: Command) -> Command {
+        if let (Self::Short, Ok(false)) = (self, programs::is_benchmark()) {
+            command.env("VERBATIM_TEST_TIMINGS", "short");
+        }
+        command
+    }
+}
 
 /// A gateway, which is killed when it is dropped.
 #[derive(Debug)]
@@ -25,6 +45,7 @@ pub struct Gateway {
     process: Process,
     started: Started,
     log: NamedTempFile,
+    cache: TempDir,
     has_tls_page: bool,
 }
 
@@ -46,7 +67,19 @@ impl Gateway {
     /// # Errors
     /// Fails with the gateway's log if it ends or does not start in time.
     pub fn start(cluster: &str, arguments: &[&str]) -> anyhow::Result<Self> {
-        let mut command = Command::new(programs::verbatim()?);
+        Self::start_with(Timings::Usual, cluster, arguments)
+    }
+
+    /// Starts a gateway on [`free_ports`] that can switch to a target.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_between(timings: Timings, source: &str, target: &str) -> anyhow::Result<Self> {
+        Self::start_with(timings, source, &["--listen", &free_ports()?.to_string(), "--target", target])
+    }
+
+    fn start_with(timings: Timings, cluster: &str, arguments: &[&str]) -> anyhow::Result<Self> {
+        let mut command = timings.of(Command::new(programs::verbatim()?));
         command.args(["gateway", "--bootstrap-server", cluster]).args(arguments);
         for option in ["--listen", "--metrics-listen"] {
             if !arguments.iter().any(|argument| argument.split('=').next() == Some(option)) {
@@ -64,15 +97,16 @@ impl Gateway {
         Self::start(cluster, &[&["--listen", &free_ports()?.to_string()], arguments].concat())
     }
 
-    /// Starts a complete command line, to which only `--output json` is added.
+    /// Starts a complete command line, to which only `--output json` and an empty cache are added.
     ///
     /// # Errors
     /// As [`Self::start`].
     pub fn start_command(mut command: Command) -> anyhow::Result<Self> {
-        command.args(["--output", "json"]).stdin(Stdio::null());
+        let cache = TempDir::with_prefix("verbatim-cache-")?;
+        command.args(["--output", "json"]).env("XDG_CACHE_HOME", cache.path()).stdin(Stdio::null());
         let log = NamedTempFile::with_prefix("verbatim-gateway-")?;
         let (process, started) = spawn(&mut command, &log)?;
-        Ok(Self { command, process, started, log, has_tls_page: false })
+        Ok(Self { command, process, started, log, cache, has_tls_page: false })
     }
 
     /// Returns it for a gateway with `--metrics-config`, whose pages curl reads.
@@ -166,6 +200,11 @@ impl Gateway {
     /// Returns the log of all its runs.
     pub fn log(&self) -> String {
         read(&self.log)
+    }
+
+    /// Returns the folder that it uses instead of the user's cache.
+    pub fn cache(&self) -> &Path {
+        self.cache.path()
     }
 
     /// Returns the process id.

@@ -2,7 +2,7 @@
 //! the PATH.
 //!
 //! A test without its tool prints SKIPPED with the reason, or NOT RUN if only a part needs the tool. With
-//! `VERBATIM_REQUIRE_TOOLS=1`, which `.ci/run` sets, it fails. Search for tools in the test's own thread, which has its name.
+//! `VERBATIM_REQUIRE_TOOLS=1`, which make sets, it fails. Search for tools in the test's own thread, which has its name.
 
 use crate::java;
 use crate::run::{Output, run};

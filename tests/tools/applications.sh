@@ -6,14 +6,14 @@
 
 set -- "$0" "$here/applications/pom.xml" "$here/applications/Count.java"
 ! current applications "$@" || exit 0
-have mvn || fail "Maven (mvn) is not installed; the test with Kafka Streams and Kafka Connect will be skipped"
+have mvn || fail "Maven (mvn) is not installed"
 
 say "downloading Kafka Streams and Kafka Connect with Maven (about 100 MB)"
 folder="$tools/applications"
 rm -rf "$folder"
 limit 600 mvn --batch-mode --quiet --file "$2" dependency:copy-dependencies -DincludeScope=runtime \
     -DoutputDirectory="$folder" >"$folder.log" 2>&1 ||
-    fail "cannot download Kafka Streams and Kafka Connect, see $folder.log; their test will be skipped"
+    fail "cannot download Kafka Streams and Kafka Connect, see $folder.log"
 javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$folder/*" "$3"
 
 java="java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn"

@@ -1,7 +1,7 @@
 # Functions for the tool scripts, which source this file. POSIX sh.
 #
 # Each script installs a tool into target/tools unless it is already installed, prints its actions, and has a time
-# limit. Without network access, it prints an error, and the tests that need the tool are skipped.
+# limit. Without network access, it prints an error and fails.
 
 set -eu
 
@@ -128,4 +128,16 @@ go_test() {
     "$binary" -test.v -test.parallel 8 -test.timeout "${seconds}s" -test.run "^(${names#|})\$" >"$log" 2>&1 || true
     sed -n -e 's/^--- PASS: \([^ ]*\).*/pass \1/p' -e 's/^--- FAIL: \([^ ]*\).*/fail \1/p' \
         -e 's/^--- SKIP: \([^ ]*\).*/skip \1/p' "$log"
+}
+
+# The option with which each test prints its duration is unstable. The variable that permits it names no crate, and only
+# test programs get it, so that it changes no compilation.
+timing="-Z unstable-options --report-time"
+permit_timing="env RUSTC_BOOTSTRAP=no_crate"
+
+# timed_tests ARGUMENT...: runs `cargo test` with this option.
+timed_tests() {
+    case " $* " in *" -- "*) ;; *) set -- "$@" -- ;; esac
+    # shellcheck disable=SC2086
+    ${CARGO:-cargo} test --locked --workspace --no-fail-fast --config "target.'cfg(unix)'.runner='$permit_timing'" "$@" $timing
 }

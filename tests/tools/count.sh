@@ -1,5 +1,6 @@
 #!/bin/sh
-# Runs a command of `cargo test`, and ends its output with one line that counts the tests and names missing tools.
+# Runs a command of `cargo test`, and ends its output with the slowest tests, the starts of brokers, and one line that
+# counts the tests and names missing tools.
 #
 # A test is skipped if it is ignored, or if it printed "SKIPPED name: reason" and returned, which cargo counts as passed.
 # A test that omits only a part prints "NOT RUN name: reason".
@@ -7,6 +8,8 @@ set -eu
 
 folder=$(mktemp -d)
 trap 'rm -r "$folder"' EXIT
+export VERBATIM_BROKER_STARTS="$folder/brokers"
+touch "$VERBATIM_BROKER_STARTS"
 
 {
     status=0
@@ -15,6 +18,12 @@ trap 'rm -r "$folder"' EXIT
 } | tee "$folder/output"
 
 status=$(cat "$folder/status")
+# Other output can come between the name of a test and its result.
+LC_ALL=C awk '
+    /^test [^ ]+ .*[.][.][.]/ { name = $2 }
+    match($0, /<[0-9]+[.][0-9]+s>/) { printf "%7.1f s  %s\n", substr($0, RSTART + 1, RLENGTH - 3), name }
+' "$folder/output" | LC_ALL=C sort -rn | sed -n '1s/^/the slowest tests:\n/; 1,20p'
+awk '$1 == "new" { new++ } END { if (NR) printf "%d starts of brokers, %d of them in a new process\n", NR, new }' "$folder/brokers"
 # The reasons of failures are repeated, because a long log is often cut to its end.
 awk '/^---- .* ----$/ { left = 12 } /^failures:$|^the last lines of / { left = 0 } left > 0 && NF { left--; print substr($0, 1, 400) }' "$folder/output"
 awk -v status="$status" '

@@ -17,7 +17,7 @@ mkdir -p "$folder"
         limit 600 go build -C "$here/readers/go" -buildvcs=false -o "$folder/go" ./defaults &&
         limit 600 mvn --batch-mode --quiet --file "$source/pom.xml" dependency:copy-dependencies -DoutputDirectory="$folder" &&
         javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$folder/*" "$source/Defaults.java"
-} >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log; their test will be skipped"
+} >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log"
 cp "$source/python.py" "$source/kafkajs.cjs" "$folder/"
 
 python="\"\$tools/python/bin/python\""

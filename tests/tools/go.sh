@@ -3,12 +3,11 @@
 # go/go.mod and go/go.sum.
 . "$(dirname "$0")/common.sh"
 
-inputs="$0 $here/go/client.go $here/go/basics/main.go $here/go/paced/main.go $here/go/fed/main.go $here/go/kfake/main.go $here/go/member/main.go $here/go/go.mod $here/go/go.sum"
-# shellcheck disable=SC2086
-if current go $inputs && [ -x "$tools/bin/go-client" ]; then
+set -- "$0" "$here/go/client.go" "$here/go/basics/main.go" "$here/go/paced/main.go" "$here/go/fed/main.go" "$here/go/kfake/main.go" "$here/go/member/main.go" "$here/go/go.mod" "$here/go/go.sum"
+if current go "$@" && [ -x "$tools/bin/go-client" ]; then
     exit 0
 fi
-have go || fail "Go 1.26 or later is not installed; the tests with franz-go will be skipped"
+have go || fail "Go 1.26 or later is not installed"
 say "downloading franz-go and compiling its test programs"
 (cd "$here/go" && limit 600 go build -o "$tools/bin/go-client" . &&
     limit 600 go build -o "$tools/bin/go-paced" ./paced &&
@@ -16,5 +15,4 @@ say "downloading franz-go and compiling its test programs"
     limit 600 go build -o "$tools/bin/go-member" ./member &&
     limit 600 go build -o "$tools/bin/kfake" ./kfake &&
     limit 600 go build -o "$tools/bin/go-basics" ./basics) >"$tools/go.log" 2>&1 || fail "see $tools/go.log"
-# shellcheck disable=SC2086
-done_with go $inputs
+done_with go "$@"

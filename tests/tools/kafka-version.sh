@@ -4,7 +4,7 @@
 . "$(dirname "$0")/common.sh"
 
 pom="$here/kafka/pom.xml"
-have mvn || fail "Maven (mvn) is not installed; the tests with other versions of Kafka will be skipped"
+have mvn || fail "Maven (mvn) is not installed"
 
 # command_for NAME VERSION MAIN-CLASS [ARGUMENT]: creates a command.
 command_for() {
@@ -24,7 +24,7 @@ for version; do
     limit 600 mvn --batch-mode --quiet --file "$pom" -Dkafka.version="$version" dependency:copy-dependencies \
         -DincludeScope=runtime -DexcludeGroupIds=software.amazon.msk,software.amazon.awssdk,org.rocksdb \
         -DoutputDirectory="$tools/kafka-$version/libs" >"$tools/kafka-$version.log" 2>&1 ||
-        fail "cannot download Apache Kafka $version, see $tools/kafka-$version.log; its tests will be skipped"
+        fail "cannot download Apache Kafka $version, see $tools/kafka-$version.log"
     cp "$here/kafka/simplelogger.properties" "$tools/kafka-$version/"
     command_for kafka-storage "$version" kafka.tools.StorageTool
     command_for kafka-server "$version" kafka.Kafka

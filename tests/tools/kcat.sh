@@ -10,10 +10,10 @@ if have kcat; then
     say "using $(command -v kcat)"
     exit 0
 fi
-is_debian || fail "kcat is not installed and this is not Debian; install it, otherwise its tests will be skipped"
+is_debian || fail "kcat is not installed and this is not Debian; install it"
 apt-cache show kcat >/dev/null 2>&1 || apt_update || true
 # shellcheck disable=SC2046
-apt_unpack "$tools/kcat" $(apt_closure kcat) || fail "cannot download kcat; its tests will be skipped"
+apt_unpack "$tools/kcat" $(apt_closure kcat) || fail "cannot download kcat"
 cat >"$tools/bin/kcat" <<'END'
 #!/bin/sh
 here=$(cd "$(dirname "$0")/../kcat" && pwd)

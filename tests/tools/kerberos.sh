@@ -5,12 +5,12 @@
 . "$(dirname "$0")/common.sh"
 
 ! current kerberos "$0" || exit 0
-is_debian || fail "this is not Debian; the tests with Kerberos will be skipped"
+is_debian || fail "this is not Debian"
 apt-cache show krb5-kdc >/dev/null 2>&1 || apt_update || true
 # shellcheck disable=SC2046
 apt_unpack "$tools/kerberos" krb5-kdc krb5-admin-server krb5-user \
     $(apt_closure libkadm5srv-mit12 libkadm5clnt-mit12 libverto-libev1 libss2 | grep '^lib' | grep -v -e glib -e event) ||
-    fail "cannot download MIT Kerberos; its tests will be skipped"
+    fail "cannot download MIT Kerberos"
 ln -s "$(echo "$tools"/kerberos/usr/lib/*-linux-gnu*)/krb5/plugins/kdb" "$tools/kerberos/databases"
 cat >"$tools/bin/kerberos" <<'END'
 #!/bin/sh

@@ -5,14 +5,14 @@
 
 ! current kubernetes "$0" || exit 0
 for program in micromamba go; do
-    have "$program" || fail "install $program; otherwise the test of the Helm chart will be skipped"
+    have "$program" || fail "install $program"
 done
 folder="$tools/kubernetes"
 rm -rf "$folder"
 say "installing Kubernetes and Helm"
 limit 900 micromamba create --yes --quiet --prefix "$folder" --channel conda-forge \
     kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd >"$tools/kubernetes.log" 2>&1 ||
-    fail "cannot install Kubernetes; its tests will be skipped; the reason is in $tools/kubernetes.log"
+    fail "cannot install Kubernetes; the reason is in $tools/kubernetes.log"
 go_module sigs.k8s.io/gateway-api@v1.6.3 h1:lKpJa5bGlraC/QeACvCpsHLdmO6y0iKfzVl6gzaFEYc= "$folder/gateway-api" ||
     fail "cannot download the Gateway API"
 go_module github.com/prometheus-operator/prometheus-operator@v0.85.0 h1:M5xLCLEoaW2IJfnuCwFzzpL+jSVQu3KGT84Pye+fW8s= \

@@ -8,13 +8,13 @@ pom="$here/mirrormaker/pom.xml"
 if current mirrormaker "$0" "$pom" && have java; then
     exit 0
 fi
-have mvn || apt_install maven || fail "Maven (mvn) is not installed; the comparison with MirrorMaker 2 will be skipped"
+have mvn || apt_install maven || fail "Maven (mvn) is not installed"
 
 say "downloading MirrorMaker 2 with Maven"
 rm -rf "$tools/mirrormaker"
 limit 600 mvn --batch-mode --quiet --file "$pom" dependency:copy-dependencies -DincludeScope=runtime \
     -DoutputDirectory="$tools/mirrormaker" >"$tools/mirrormaker.log" 2>&1 ||
-    fail "cannot download MirrorMaker 2, see $tools/mirrormaker.log; the comparison with it will be skipped"
+    fail "cannot download MirrorMaker 2, see $tools/mirrormaker.log"
 
 # The parallel collector is Java's collector for throughput.
 cat >"$tools/bin/mirrormaker" <<'END'

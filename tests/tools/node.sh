@@ -3,12 +3,11 @@
 # node/package-lock.json.
 . "$(dirname "$0")/common.sh"
 
-inputs="$0 $here/node/package.json $here/node/package-lock.json"
-# shellcheck disable=SC2086
-if current node $inputs && have node; then
+set -- "$0" "$here/node/package.json" "$here/node/package-lock.json"
+if current node "$@" && have node; then
     exit 0
 fi
-have node && have npm || apt_install nodejs npm || fail "Node is not installed; the tests with kafkajs will be skipped"
+have node && have npm || apt_install nodejs npm || fail "Node is not installed"
 say "downloading kafkajs"
 mkdir -p "$tools/node"
 cp "$here/node/package.json" "$here/node/package-lock.json" "$tools/node/"
@@ -23,5 +22,4 @@ exec node "$tools/../../tests/tools/node/${0##*-}.js" "$@"
 END
     chmod +x "$tools/bin/node-$program"
 done
-# shellcheck disable=SC2086
-done_with node $inputs
+done_with node "$@"

@@ -10,10 +10,10 @@ if have prometheus && have promtool; then
     say "using $(command -v prometheus)"
     exit 0
 fi
-is_debian || fail "Prometheus is not installed and this is not Debian; install it, otherwise its tests will be skipped"
+is_debian || fail "Prometheus is not installed and this is not Debian; install it"
 apt-cache show prometheus >/dev/null 2>&1 || apt_update || true
 # Both programs need only the C library.
-apt_unpack "$tools/prometheus" prometheus || fail "cannot download Prometheus; its tests will be skipped"
+apt_unpack "$tools/prometheus" prometheus || fail "cannot download Prometheus"
 for program in prometheus promtool; do
     ln -sf "../prometheus/usr/bin/$program" "$tools/bin/$program"
     "$tools/bin/$program" --version >/dev/null 2>&1 || fail "cannot run the unpacked $program"

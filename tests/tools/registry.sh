@@ -7,7 +7,7 @@
 version=2.3.1.Final
 set -- "$here/registry.sh" "$here/registry/requirements.txt"
 ! current registry "$@" || exit 0
-have mvn || fail "Maven (mvn) is not installed; the test with a schema registry will be skipped"
+have mvn || fail "Maven (mvn) is not installed"
 
 say "downloading Apicurio Registry and the serializers of confluent-kafka (about 130 MB)"
 folder="$tools/registry"
@@ -20,7 +20,7 @@ cd "$folder"
         tar -xzf ./*.tar.gz && rm ./*.tar.gz &&
         limit 120 python3 -m venv python &&
         limit 600 python/bin/pip install --quiet --retries 2 --only-binary :all: --requirement "$2"
-} >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log; their test will be skipped"
+} >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log"
 
 java="java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port=\"\$1\""
 launcher apicurio "$java -Dh2.bindAddress=127.0.0.1 -jar \"\$tools/registry/apicurio-registry-app-$version-runner.jar\""

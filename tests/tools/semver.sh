@@ -6,7 +6,7 @@
 
 if [ $# = 0 ]; then
     status=0
-    for release in b022b56 329cb8dd b0127c61; do
+    for release in b022b56 329cb8dd b0127c61 4e9217dd; do
         sh "$0" "$release" || status=$?
     done
     exit "$status"
@@ -79,6 +79,8 @@ libraries=
 selection=
 for manifest in "$sources"/guest/Cargo.toml "$sources"/guest/*/Cargo.toml "$sources"/host/Cargo.toml "$sources"/host/*/Cargo.toml; do
     name=$(sed -n '/^name = /{s/.*"\(.*\)"/\1/p;q;}' "$manifest")
+    # These two are parts of the command, and no libraries.
+    case $name in verbatim-gateway | verbatim-switch) continue ;; esac
     libraries="$libraries $name"
     selection="$selection --package $name $(sed -n "/^\[features\]/,/^\[/s|^\([a-z0-9_-]*\) = .*|--features $name/\1|p" "$manifest")"
 done

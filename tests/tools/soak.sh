@@ -26,7 +26,7 @@ suites() {
 install() {
     case $1 in
     migrate | host) sh "$here/chromium.sh" ;;
-    gateway) sh "$here/release.sh" b0127c61 && sh "$here/chromium.sh" ;;
+    gateway) sh "$here/release.sh" b0127c61 && sh "$here/release.sh" 4e9217dd && sh "$here/chromium.sh" ;;
     live) sh "$here/flink.sh" && sh "$here/chromium.sh" ;;
     sources) sh "$here/zookeeper.sh" 3.6.2 2.4.1 2.1.1 ;;
     cluster) sh "$here/kafka-version.sh" 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 ;;
@@ -34,7 +34,7 @@ install() {
 }
 
 tests() {
-    "${CARGO:-cargo}" test --locked --profile quick --workspace --no-fail-fast "$@"
+    timed_tests --profile quick "$@"
 }
 
 # list SELECTION...: prints the tests of these programs.
@@ -54,17 +54,14 @@ names() {
 
 run() {
     case $1 in
-    api)
-        documented=0
-        RUSTDOCFLAGS="-D warnings" "${CARGO:-cargo}" doc --locked --profile quick --workspace --no-deps || documented=$?
-        sh "$here/semver.sh" && return "$documented"
-        ;;
+    api) sh "$here/semver.sh" ;;
     simulation) tests --test simulation -- --nocapture --include-ignored --skip manual_ ;;
     crates)
-        # Cargo cannot leave out a program of tests, so the tests of the other parts are skipped by their names.
-        skipped=$({ list --test suites --test simulation && list --tests | grep -E "$manual"; } | sed 's/^/--skip /')
+        # Cargo cannot leave out a program of tests, so those of the simulation are skipped by their names.
+        skipped=$({ list --test simulation && list --tests | grep -E "$manual"; } | sed 's/^/--skip /')
         # shellcheck disable=SC2086
-        tests --tests -- --nocapture --include-ignored --exact $skipped && tests --doc
+        tests --tests -- --nocapture --include-ignored --exact $skipped &&
+            ${CARGO:-cargo} test --locked --profile quick --workspace --doc
         ;;
     *)
         selected=$(names "$1") || fail "the part $1 has no tests"
@@ -87,7 +84,7 @@ done
 failed=
 for part in $parts; do
     say "the part $part begins"
-    # Tests without their tool are skipped, and counted as such.
+    # Only the tests that lack their tool fail.
     install "$part" || true
     began=$(date +%s)
     (run "$part") || failed="$failed $part"

@@ -14,10 +14,6 @@ has_target() {
     return 1
 }
 
-# Rust does not include a linker.
-have cc || apt_install gcc libc6-dev || fail "no C compiler (cc) is installed; install one, for example gcc"
-have rustc || fail "Rust is not installed; install it with rustup (the minimum version is rust-version in Cargo.toml), then try again"
-
 if [ "$choice" != distribution ]; then
     if has_target; then
         say "the current toolchain supports $target"

@@ -6,7 +6,7 @@
 
 pom="$here/zookeeper/pom.xml"
 storage="$here/zookeeper/SlowFolder.java"
-have mvn || fail "Maven (mvn) is not installed; the tests with ZooKeeper will be skipped"
+have mvn || fail "Maven (mvn) is not installed"
 
 java_8() {
     [ ! -x "$tools/java-8/bin/java" ] || return 0
@@ -20,7 +20,7 @@ for version; do
     ! current "$name" "$0" "$pom" "$storage" || continue
     java=java
     case $version in 2.[0-7].*)
-        java_8 || { say "cannot install Java 8 with micromamba; the tests with Kafka $version will be skipped" && continue; }
+        java_8 || { say "cannot install Java 8 with micromamba" && continue; }
         java="\"\$here/java-8/bin/java\""
         ;;
     esac
@@ -28,7 +28,7 @@ for version; do
     rm -rf "${tools:?}/$name"
     limit 600 mvn --batch-mode --quiet --file "$pom" -Dkafka.version="$version" dependency:copy-dependencies \
         -DincludeScope=runtime -DoutputDirectory="$tools/$name/libs" >"$tools/$name.log" 2>&1 ||
-        fail "cannot download Apache Kafka $version, see $tools/$name.log; its tests will be skipped"
+        fail "cannot download Apache Kafka $version, see $tools/$name.log"
     cp "$here/kafka/simplelogger.properties" "$tools/$name/"
     case $version in 3.[6-9].*)
         limit 120 javac -proc:none -cp "$tools/$name/libs/*" -d "$tools/$name" "$storage" || fail "cannot compile $storage"

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use tokio::time::sleep;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_switch::{Applied, LEASE};
+use verbatim_switch::{Applied, timings};
 
 use self::loader::Loader;
 use crate::rules::Rules;
@@ -32,7 +32,7 @@ impl Follower {
         let missing = self.loader.advance(&shared.modules, &table);
         let is_loading = missing.values().any(|state| *state == Missing::Loading);
         let can_wait = |(_, revision, _): &(_, i64, _)| {
-            *revision != table.revision && shared.switch.gate.lease_left() > LEASE / 3
+            *revision != table.revision && shared.switch.gate.lease_left() > timings().lease / 3
         };
         if !(is_loading && self.applied.as_ref().is_none_or(can_wait)) {
             let report = Report { address: shared.address.clone(), missing, format: FORMAT };

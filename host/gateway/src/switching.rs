@@ -7,15 +7,13 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use tokio::time::{Instant, sleep, timeout};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_switch::{Era, Login, Presence, Supply, Troubles};
+use verbatim_switch::{Era, Login, Presence, Supply, Troubles, timings};
 
 use crate::shared::Shared;
 use crate::side::Side;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The time in which a starting gateway must find out which of two clusters the clients use.
-const START_MAX: Duration = Duration::from_secs(30);
-/// The time after which it goes on without a cluster that does not answer.
+/// The time after which a starting gateway goes on without a cluster that does not answer.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The lag from which on the copies that moved applications read are a problem.
 const LAG_MAX: Duration = Duration::from_secs(30);
@@ -43,10 +41,12 @@ pub(crate) async fn until_routed(shared: &Shared) -> anyhow::Result<()> {
     let (begun, mut prepared) = (Instant::now(), Instant::now());
     while !shared.switch.gate.has_lease() {
         match (shared.switch.troubles().failure, &shared.target) {
-            (Some(failure), target) if target.is_none() || begun.elapsed() > START_MAX => bail!(failure),
+            (Some(failure), target) if target.is_none() || begun.elapsed() > timings().start_max => {
+                bail!(failure)
+            }
             // A cluster that was missing at the start may lack the topic.
             (Some(_), Some(target)) if prepared.elapsed() > 4 * INTERVAL => {
-                _ = timeout(START_MAX / 3, look_at_both(shared, target)).await;
+                _ = timeout(timings().start_max / 3, look_at_both(shared, target)).await;
                 prepared = Instant::now();
             }
             _ => sleep(INTERVAL / 20).await,

@@ -7,7 +7,6 @@ mod losses;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -31,9 +30,8 @@ use crate::route::{Arrival, Placed, Route, Stage, Timeline};
 use crate::site::Site;
 use crate::standby::{difference, with_origin};
 use crate::store::{Entry, pieces};
+use crate::timings::timings;
 
-/// The time in which a cluster that is not lost answers.
-const SILENCE: Duration = Duration::from_secs(8);
 const OVERTAKEN: &str = "another process has changed the route; repeat the command";
 
 pub struct FailOver<'a> {
@@ -119,7 +117,7 @@ impl FailOver<'_> {
             }
         };
         ensure!(
-            !timeout(SILENCE, answers).await.unwrap_or(Ok(false))?,
+            !timeout(timings().silence_max, answers).await.unwrap_or(Ok(false))?,
             "{address} answers, so it is not lost; if gateways cannot use it, restore their access, or stop its brokers and repeat the command"
         );
         Ok(())
@@ -142,10 +140,10 @@ impl FailOver<'_> {
                 if self.survivor.reports()?.values().any(is_current) {
                     return anyhow::Ok(());
                 }
-                sleep(SILENCE / 40).await;
+                sleep(timings().silence_max / 40).await;
             }
         };
-        matches!(timeout(SILENCE, followed).await, Ok(Ok(())))
+        matches!(timeout(timings().silence_max, followed).await, Ok(Ok(())))
     }
 
     /// Ends the hold of an attempt whose promotion may have happened. The mark makes gateways ignore that, if its cluster returns.

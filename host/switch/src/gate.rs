@@ -1,10 +1,10 @@
 //! Decides when a gateway may forward a request, and to which cluster.
 //!
-//! It does so only for [`LEASE`] after it has found its rules and its route to be current, and itself registered with both. A command
+//! It does so only for the time of a lease after it has found its rules and its route to be current, and itself registered with both. A command
 //! waits for each registered gateway, or for this time.
 //!
 //! A gateway that cannot register has a provisional lease instead, which needs only reads. No deployment waits for it, so it reads
-//! again before each write. A switch waits for [`PROVISIONAL`] after its first step, from which on such a lease is not renewed.
+//! again before each write. A switch waits for its time after its first step, from which on such a lease is not renewed.
 
 mod in_flight;
 
@@ -25,10 +25,8 @@ use crate::party::Party;
 use crate::route::{Route, Stage};
 use crate::split::Split;
 use crate::successors::Successors;
+use crate::timings::timings;
 
-/// Longer than the election of a new leader for the topic of the gateways.
-pub const LEASE: Duration = Duration::from_secs(30);
-pub(crate) const PROVISIONAL: Duration = Duration::from_secs(3);
 /// The interval at which a delayed request finds out whether another one has begun its transaction.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -89,11 +87,12 @@ pub struct Pass {
 
 impl State {
     fn registered_left(&self) -> Duration {
-        self.registered.map_or(Duration::ZERO, |from| LEASE.saturating_sub(from.elapsed()))
+        self.registered.map_or(Duration::ZERO, |from| timings().lease.saturating_sub(from.elapsed()))
     }
 
     fn left(&self) -> Duration {
-        let provisional = self.provisional.map(|from| PROVISIONAL.saturating_sub(from.elapsed()));
+        let provisional =
+            self.provisional.map(|from| timings().provisional_lease.saturating_sub(from.elapsed()));
         self.registered_left().max(provisional.unwrap_or_default())
     }
 
@@ -343,11 +342,11 @@ mod tests {
         let gate = gate();
         gate.renew(Renewal::Registered(Instant::now()));
         let pass = gate.enter(&"shop".into(), Effect::Changes).await;
-        advance(LEASE - PROVISIONAL / 2).await;
+        advance(timings().lease - timings().provisional_lease / 2).await;
         gate.renew(Renewal::Provisional(Instant::now()));
-        advance(PROVISIONAL / 3 * 2).await;
+        advance(timings().provisional_lease / 3 * 2).await;
         assert!(gate.honors(&pass));
-        advance(PROVISIONAL / 3).await;
+        advance(timings().provisional_lease / 3).await;
         assert!(!gate.honors(&pass));
         gate.renew(Renewal::Registered(Instant::now()));
         assert!(gate.has_lease() && !gate.honors(&pass));

@@ -37,6 +37,7 @@ use crate::report::Checked;
 use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::supply::Supply;
+use crate::timings::timings;
 use crate::usage::Usage;
 use crate::{groups, lock, settlement};
 
@@ -44,14 +45,11 @@ use crate::{groups, lock, settlement};
 const USUAL_INTERVAL: Duration = Duration::from_millis(500);
 const SWITCH_INTERVAL: Duration = Duration::from_millis(50);
 const HOLD_INTERVAL: Duration = Duration::from_millis(15);
-/// The time after which the preparation of an attempt counts as abandoned.
-const PREPARING_MAX: Duration = Duration::from_secs(180);
 /// The time in which clusters that answer let a gateway end an attempt.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 const FORGETTING_INTERVAL: Duration = Duration::from_secs(600);
-/// The intervals between two looks at the topic of the gateways itself, and at the topics of the former cluster.
+/// The interval between two looks at the topic of the gateways itself.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Participant {
@@ -265,7 +263,7 @@ impl Participant {
             let limit = if route.stage > Stage::Preparing {
                 Duration::from_millis(route.attempt.hold_ms)
             } else {
-                PREPARING_MAX
+                timings().preparing_max
             };
             let mut failure = None;
             if since.elapsed() > limit && !Mutant::EndlessHold.is_active() {
@@ -328,7 +326,7 @@ impl Participant {
                 // Without that cluster, the last list stays.
                 _ = era.stayed.refresh(&era.site, former).await;
             }
-            sleep(LISTING_INTERVAL).await;
+            sleep(timings().listing_interval).await;
         }
     }
 }

@@ -8,14 +8,12 @@ use tokio::time::sleep;
 use verbatim_protocol::clock::now_ms;
 
 use crate::applications::Client;
-use crate::gate::LEASE;
 use crate::party::Party;
 use crate::site::Site;
 use crate::store::{ANNOUNCED, REGISTRATIONS, decode};
+use crate::timings::timings;
 
 pub(crate) const REPORTS: &str = "switch/gateway/";
-/// The interval at which an unchanged report is repeated.
-pub(crate) const REPEATED: Duration = Duration::from_secs(20);
 /// The levels of the releases whose gateways give the clients what a switch promises: of all applications, and of a wave.
 pub(crate) const SWITCHING_LEVEL: u16 = 1;
 pub(crate) const LEVEL: u16 = 2;
@@ -78,7 +76,7 @@ impl Report {
     }
 
     fn was_recent(&self, at_ms: i64) -> bool {
-        Duration::from_millis(at_ms.abs_diff(self.at_ms)) < 3 * REPEATED
+        Duration::from_millis(at_ms.abs_diff(self.at_ms)) < 3 * timings().report_interval
     }
 }
 
@@ -119,7 +117,7 @@ impl Site {
             meant.retain(|_, report| is_meant(report));
             if meant.iter().any(|(key, report)| report.is_recent() || first.get(key) != Some(report)) {
                 return Ok(true);
-            } else if meant.keys().all(|key| self.store.age(key).is_none_or(|age| age > LEASE)) {
+            } else if meant.keys().all(|key| self.store.age(key).is_none_or(|age| age > timings().lease)) {
                 return Ok(false);
             }
             sleep(WATCH_INTERVAL).await;

@@ -1,7 +1,7 @@
 //! A running `verbatim migrate`, and its results in JSON.
 
 use super::PATIENCE;
-use crate::run;
+use crate::{run, watch_for};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -50,6 +50,19 @@ impl Migrating {
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
         Ok(Self { child, lines, values: Vec::new(), stderr })
+    }
+
+    /// Starts a command, and waits until it has paused itself just before a step. SIGCONT resumes it.
+    pub(super) fn start_until(mut command: Command, step: &str) -> anyhow::Result<Self> {
+        command.env("VERBATIM_TEST_PAUSE_AT", step);
+        let mut started = Self::start(command)?;
+        let status = format!("/proc/{}/status", started.child.id());
+        let paused = watch_for("pause", PATIENCE, || {
+            ensure!(started.is_running(), "the command has ended early, or was built without test hooks");
+            Ok(fs::read_to_string(&status)?.contains("State:\tT").then_some(()))
+        });
+        paused.with_context(|| format!("before the step {step}: {}", started.output()))?;
+        Ok(started)
     }
 
     /// Returns the next result, or `None` at the deadline.

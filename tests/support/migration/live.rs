@@ -15,10 +15,10 @@ pub use plain::Plain;
 pub use programs::Family;
 
 use super::{Clusters, Ended, Migrating, Mode, PATIENCE, REPLICATED};
-use crate::gateway::{Gateway, free_ports};
-use crate::kafka::STEADY;
+use crate::gateway::{Gateway, Timings, free_ports};
 use crate::kafka::secured::make_authority;
 use crate::kafka::target::{Target, User};
+use crate::kafka::{QUIET, STEADY};
 use crate::proxy::balancer::Balancer;
 use crate::{BesideLog as _, wait_for};
 use anyhow::{Context as _, anyhow};
@@ -40,7 +40,8 @@ const STEPS_LOGGED: &str = "warn,verbatim_admin::migration=debug,verbatim_switch
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const NEW_PASSWORD: &str = "another-secret";
 /// Spreads the coordinators over the brokers, and restores Kafka's delay of a group's first rebalance.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
+    QUIET,
     "offsets.topic.num.partitions=3",
     "transaction.state.log.num.partitions=3",
     "group.initial.rebalance.delay.ms=3000",
@@ -60,11 +61,23 @@ pub struct Site {
     pub clusters: Clusters,
     /// The number of completed switches.
     pub switches: u64,
+    /// The timings of its gateways and commands.
+    pub timings: Timings,
 }
 
 impl Site {
     /// Starts clusters of one or three brokers with further settings. Returns `None` if a tool is missing.
     pub fn start(brokers: usize, old: &[&str], new: &[&str]) -> anyhow::Result<Option<Self>> {
+        Self::start_timed(Timings::Usual, brokers, old, new)
+    }
+
+    /// Does the same with these timings.
+    pub fn start_timed(
+        timings: Timings,
+        brokers: usize,
+        old: &[&str],
+        new: &[&str],
+    ) -> anyhow::Result<Option<Self>> {
         if !programs::are_installed()? {
             return Ok(None);
         }
@@ -91,7 +104,7 @@ impl Site {
             command.args(["--advertise", &front.to_string(), "--target-logins", "new"]);
             command.args(["--target", clusters.new.bootstrap(), "--target-command-config"]);
             command.arg(clusters.new.properties(User::Admin));
-            Gateway::start_command(command)
+            Gateway::start_command(timings.of(command))
         };
         let gateways = [start()?, start()?];
         let balancer = Balancer::start(front, gateways.each_ref().map(Gateway::address))?;
@@ -102,12 +115,13 @@ impl Site {
             variables: Vec::new(),
             clusters,
             switches: 0,
+            timings,
         }))
     }
 
     /// Starts a further gateway that knows only the old cluster.
     pub fn gateway_without_target(&self) -> anyhow::Result<Gateway> {
-        Gateway::start_command(gateway(&self.clusters)?)
+        Gateway::start_command(self.timings.of(gateway(&self.clusters)?))
     }
 
     /// Returns the file with which the gateways log in at the new cluster for the applications.
@@ -127,10 +141,19 @@ impl Site {
 
     /// Starts a migration to the other cluster, which logs its steps.
     pub fn migrate(&self, options: &str) -> anyhow::Result<Migrating> {
-        let mut command = self.clusters.command(Mode::Direct, options)?;
+        Migrating::start(self.command(options)?)
+    }
+
+    /// Starts the migration of all applications, and waits until it has paused itself just before a step.
+    pub fn migrate_until(&self, step: &str) -> anyhow::Result<Migrating> {
+        Migrating::start_until(self.command(&format!("{EVERYTHING} --yes"))?, step)
+    }
+
+    fn command(&self, options: &str) -> anyhow::Result<Command> {
+        let mut command = self.timings.of(self.clusters.command(Mode::Direct, options)?);
         command.arg("--live").args(self.has_moved().then_some("--back"));
         command.env("VERBATIM_LOG", STEPS_LOGGED);
-        Migrating::start(command)
+        Ok(command)
     }
 
     /// Moves all applications.

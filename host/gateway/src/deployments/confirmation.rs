@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use tokio::time::{Instant, sleep};
 use verbatim_modules::Requester;
-use verbatim_switch::LEASE;
+use verbatim_switch::timings;
 
 use crate::side::Side;
 use crate::table::{Missing, Registration};
@@ -15,15 +15,13 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const SLOW: Duration = Duration::from_secs(5);
 /// The time limit for all gateways to compile a module.
 const LOAD_MAX: Duration = Duration::from_secs(10 * 60);
-/// The clocks of two machines do not run equally fast.
-const MARGIN: Duration = Duration::from_secs(1);
 
 /// Waits for all changes that were written before this call. Fails if a gateway cannot load the `module`.
 pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requester) -> anyhow::Result<()> {
     let revision = side.read_table().await?.revision;
     let (begun, mut is_explained) = (Instant::now(), false);
     loop {
-        let has_expired = begun.elapsed() > LEASE + MARGIN;
+        let has_expired = begun.elapsed() > timings().lease_expiry();
         let (behind, current): (Vec<_>, Vec<_>) =
             side.read_table().await?.registrations().partition(|one| one.revision < revision);
         let missing = |one: &Registration| one.report.missing.get(module?).cloned();
@@ -55,7 +53,7 @@ pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requ
         if begun.elapsed() > SLOW && !behind.is_empty() && !std::mem::replace(&mut is_explained, true) {
             requester.report(format!(
                 "waiting for {awaited} to compile the module, or up to {} s if it was killed",
-                LEASE.as_secs()
+                timings().lease.as_secs()
             ));
         }
         sleep(INTERVAL).await;

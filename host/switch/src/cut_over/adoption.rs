@@ -19,13 +19,13 @@ use verbatim_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse,
 use super::suspending::whenever;
 use super::{CutOver, PATIENCE, next_handover};
 use crate::era::ERAS;
-use crate::gate::PROVISIONAL;
 use crate::handover::Identity;
 use crate::leaving::Leaving;
 use crate::lock;
 use crate::route::Route;
 use crate::store::entry;
 use crate::survey::{Survey, Transaction};
+use crate::timings::timings;
 use crate::usage::Resource;
 
 /// A coordinator answers the requests of a connection one after another, each once it is replicated.
@@ -93,7 +93,8 @@ impl CutOver {
         }
         let confirmed = Mutex::new(Instant::now());
         self.own_route().await?;
-        let adopted = whenever(|| lock(&confirmed).elapsed() < PROVISIONAL, PATIENCE, self.adopt(all));
+        let adopted =
+            whenever(|| lock(&confirmed).elapsed() < timings().provisional_lease, PATIENCE, self.adopt(all));
         // In the other order, the many requests could use up the task's budget before each confirmation.
         tokio::select! {
             biased;

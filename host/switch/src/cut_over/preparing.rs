@@ -11,16 +11,14 @@ use verbatim_protocol::messages::InitProducerIdRequest;
 
 use super::obstacles::{Obstacle, Patience};
 use super::{CutOver, Findings, OVERTAKEN, PAUSE, Scope};
-use crate::gate::{LEASE, PROVISIONAL};
 use crate::producer_ids::ASSIGNED_MAX;
 use crate::report::Report;
 use crate::route::{Attempt, Route, Stage};
+use crate::timings::timings;
 use crate::usage::Resource;
 use crate::{lock, named, settlement, survey};
 
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
-/// The clocks of two machines do not run equally fast.
-const MARGIN: Duration = Duration::from_secs(1);
 /// A transaction counts as long if it takes more than this part of a hold.
 const HOLD_PARTS: u32 = 4;
 
@@ -30,7 +28,7 @@ impl CutOver {
         Box::pin(async move {
             self.begin_attempt(scope).await?;
             // Until then, a gateway may serve without having registered, and an earlier command may adopt.
-            sleep(PROVISIONAL + MARGIN / 5).await;
+            sleep(timings().provisional_lease + timings().clock_margin / 5).await;
             self.overcome_obstacles(scope, false).await
         })
     }
@@ -140,7 +138,7 @@ impl CutOver {
 
     /// Leaves out the gateways that no longer have a lease, and names those that have not answered.
     async fn absent_gateways(&self, route: &Route) -> anyhow::Result<Option<Obstacle>> {
-        let (has_expired, mut gone) = (self.time_in_step() > LEASE + MARGIN, self.home.reports()?);
+        let (has_expired, mut gone) = (self.time_in_step() > timings().lease_expiry(), self.home.reports()?);
         gone.retain(|_, report| report.era < route.era || has_expired && report.step < route.step);
         if !gone.is_empty() {
             // They may have forwarded requests without noting their transactional ids.
@@ -164,7 +162,7 @@ impl CutOver {
         if let Some(silent) = unless(&|report| report.step == route.step) {
             let reason = format!(
                 "gateway {silent} is not ready; one that was killed is left out after {} seconds",
-                LEASE.as_secs()
+                timings().lease.as_secs()
             );
             return Ok(Some(Obstacle::Silence(reason)));
         } else if let Some(busy) = unless(&has_checked) {

@@ -7,14 +7,12 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::FailOver;
-use crate::gate::LEASE;
 use crate::last_report::LastReport;
 use crate::named;
 use crate::report::gateway_of;
 use crate::route::{Route, Stage};
+use crate::timings::timings;
 
-/// A gateway reports when its lease has ended.
-const REPORTED_MAX: Duration = LEASE.saturating_add(Duration::from_secs(10));
 const INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Reports {
@@ -42,7 +40,7 @@ impl Reports {
             staying.for_each(|(key, _)| _ = silent.remove(gateway_of(key)));
             let is_known = !reports.is_empty() || !in_hold.is_empty();
             let collected = Self { reports, silent: is_known.then(|| silent.into_values().collect()) };
-            if collected.is_complete() || begun.elapsed() > REPORTED_MAX {
+            if collected.is_complete() || begun.elapsed() > timings().lease + timings().last_report_max {
                 return Ok(collected);
             }
             sleep(INTERVAL).await;

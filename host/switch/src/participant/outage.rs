@@ -14,11 +14,11 @@ use super::{Participant, WATCH_INTERVAL};
 use crate::accesses::Operation;
 use crate::ends::TopicEnds;
 use crate::era::Era;
-use crate::gate::PROVISIONAL;
 use crate::last_report::{self, LastReport};
 use crate::route::{Attempt, Route, Stage};
 use crate::site::Site;
 use crate::store::pieces;
+use crate::timings::timings;
 use crate::usage::Resource;
 
 /// Longer than a read takes, so that one which ends later has begun after the report.
@@ -60,7 +60,7 @@ impl Participant {
         there: &'a Site,
         read_ago: Duration,
     ) -> Option<(&'a Site, LastReport)> {
-        if read_ago > PROVISIONAL {
+        if read_ago > timings().provisional_lease {
             return Some((there, self.last_report(there).ok()?));
         }
         // The gateway has never arrived at the cluster that is in use now.

@@ -12,9 +12,10 @@ use verbatim_protocol::clock::now_ms;
 
 use super::Participant;
 use crate::lock;
-use crate::report::{REPEATED, REPORTS, Report};
+use crate::report::{REPORTS, Report};
 use crate::site::Site;
 use crate::store::{Entry, REGISTRATIONS, entry};
+use crate::timings::timings;
 
 /// The rules that a gateway has in force.
 #[derive(Clone, Debug)]
@@ -54,7 +55,9 @@ impl Registration {
             Report { at_ms: 0, connections: self.report.connections, unused_below: 0, ..stored }
                 == self.report
         };
-        if site.store.age(of_route) > Some(REPEATED) || !site.store.get(of_route).is_some_and(is_same) {
+        if site.store.age(of_route) > Some(timings().report_interval)
+            || !site.store.get(of_route).is_some_and(is_same)
+        {
             let report = Report { at_ms: now_ms(), unused_below: site.unused_below(), ..self.report };
             changes.push(entry(of_route.clone(), &report));
         }

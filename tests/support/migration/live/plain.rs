@@ -1,8 +1,8 @@
 //! Two clusters without security behind one gateway, for clients with their default settings.
 
 use crate::distance::Line;
-use crate::gateway::Gateway;
-use crate::kafka::{Kafka, STEADY};
+use crate::gateway::{Gateway, Timings};
+use crate::kafka::{Kafka, QUIET, STEADY};
 use crate::migration::{Ended, Migrating, PATIENCE};
 use crate::{BesideLog as _, programs, wait_for};
 use anyhow::{Context as _, anyhow};
@@ -10,7 +10,8 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Spreads the coordinators over the brokers, and restores Kafka's delay of a group's first rebalance.
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    QUIET,
     "offsets.topic.num.partitions=4",
     "offsets.topic.replication.factor=1",
     "transaction.state.log.num.partitions=4",
@@ -28,17 +29,28 @@ pub struct Plain {
     /// Their addresses for the gateway and the command.
     addresses: [String; 2],
     lines: [Option<Line>; 2],
+    timings: Timings,
     has_moved: bool,
 }
 
 impl Plain {
-    /// Starts clusters at these round-trip times. A distant one has a single broker. Returns `None` if Kafka is missing.
+    /// Starts clusters at these round-trip times, and a gateway with short timings. A distant cluster has a single broker.
+    /// Returns `None` if Kafka is missing.
     pub fn start(brokers: usize, distances: [Duration; 2]) -> anyhow::Result<Option<Self>> {
-        Self::start_with(brokers, distances, &[])
+        Self::start_timed(Timings::Short, brokers, distances, &[])
     }
 
-    /// Does the same with further settings of both clusters.
+    /// Does the same with the usual timings, and further settings of both clusters.
     pub fn start_with(
+        brokers: usize,
+        distances: [Duration; 2],
+        settings: &[&str],
+    ) -> anyhow::Result<Option<Self>> {
+        Self::start_timed(Timings::Usual, brokers, distances, settings)
+    }
+
+    fn start_timed(
+        timings: Timings,
         brokers: usize,
         [to_old, to_new]: [Duration; 2],
         settings: &[&str],
@@ -52,8 +64,15 @@ impl Plain {
             line.as_ref().map_or_else(|| kafka.bootstrap(), |line| line.address().to_string())
         });
         let [source, target] = &addresses;
-        let gateway = Gateway::start_fixed(source, &["--target", target])?;
-        Ok(Some(Self { gateway, clusters: [old, new], addresses, lines: [near, far], has_moved: false }))
+        let gateway = Gateway::start_between(timings, source, target)?;
+        Ok(Some(Self {
+            gateway,
+            clusters: [old, new],
+            addresses,
+            lines: [near, far],
+            timings,
+            has_moved: false,
+        }))
     }
 
     /// Returns the cluster that the applications use.
@@ -69,13 +88,22 @@ impl Plain {
 
     /// Starts a migration of all topics to the other cluster, which logs its steps.
     pub fn migrate(&self, options: &str) -> anyhow::Result<Migrating> {
+        Migrating::start(self.command(options)?)
+    }
+
+    /// Starts such a migration, and waits until it has paused itself just before a step.
+    pub fn migrate_until(&self, step: &str) -> anyhow::Result<Migrating> {
+        Migrating::start_until(self.command("--yes")?, step)
+    }
+
+    fn command(&self, options: &str) -> anyhow::Result<Command> {
         let (mut command, [source, target]) = (Command::new(programs::verbatim()?), &self.addresses);
         command.args([
             "migrate", "--direct", "--live", "--source", source, "--target", target, "--topics", ".*",
         ]);
         command.args(options.split_whitespace()).args(self.has_moved.then_some("--back"));
         command.env("VERBATIM_LOG", super::STEPS_LOGGED);
-        Migrating::start(command)
+        Ok(self.timings.of(command))
     }
 
     /// Moves all applications and their groups.

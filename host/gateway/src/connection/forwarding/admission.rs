@@ -1,19 +1,14 @@
 //! Lets a request wait at the gate, for a limited time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::timeout;
 use verbatim_net::server::relay::Closed;
 use verbatim_protocol::ApiKey;
-use verbatim_switch::{Effect, Pass};
+use verbatim_switch::{Effect, Pass, timings};
 
 use crate::shared::Shared;
 use crate::{translation, withheld};
-
-/// The time for which a request waits for the end of a hold, and otherwise for a new lease.
-const HOLD_MAX: Duration = Duration::from_secs(40);
-const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the effect of any request but Produce.
 pub(super) fn effect(key: i16) -> Effect<'static> {
@@ -31,7 +26,10 @@ pub(super) async fn admit(
     effect: Effect<'_>,
     transactional_id: &str,
 ) -> Result<Pass, Closed> {
-    let (gate, limit) = (&shared.switch.gate, if shared.target.is_some() { HOLD_MAX } else { WAIT_MAX });
+    let (gate, limit) = (
+        &shared.switch.gate,
+        if shared.target.is_some() { timings().hold_wait_max } else { timings().lease_wait_max },
+    );
     let entered = async {
         if matches!(effect, Effect::Writes(_)) {
             gate.until_current().await;

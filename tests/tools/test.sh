@@ -1,0 +1,45 @@
+#!/bin/sh
+# test.sh main|system: runs the tests of `make test` or of `make test-system`. Both select by the same list, one with and the
+# other one without its tests, so that no test falls between them.
+# shellcheck source=tests/tools/common.sh
+. "$(dirname "$0")/common.sh"
+cd "$workspace" || exit
+
+# The main jobs with Apache Kafka: an exact copy, a direct copy, a rule, and a live switch. They need only Kafka and kcat.
+main="mirror_exact::every_kind:: direct_modules:: rules::future::gateways:: live::getting_started:: tidy::"
+# These switch gateways within the default hold, so they must not wait for a processor.
+switching="live:: waves:: gateway_differential:: gateway_state:: kept::gateways:: runbooks::the_demo"
+
+cores=$(nproc)
+# Tests spend half of their time waiting for other programs.
+export RUST_TEST_THREADS="${TEST_THREADS:-$((2 * cores))}"
+status=0
+
+# The suites run without cargo, which would wait for a linter that works in the same folder.
+program=$(${CARGO:-cargo} test --locked --profile quick --workspace --test suites --no-run --message-format json-render-diagnostics |
+    sed -n 's,.*"executable":"\([^"]*/suites-[0-9a-f]*\)".*,\1,p')
+[ -n "$program" ] || fail "the suites do not compile"
+
+# shellcheck disable=SC2086
+suites() (cd tests && $permit_timing "$program" $timing "$@")
+without() { printf -- '--skip %s ' "$@"; }
+
+for filter in $main $switching; do
+    suites --list "$filter" | grep ': test$' >/dev/null || fail "no test is named $filter; correct the list in $0"
+done
+
+# shellcheck disable=SC2046,SC2086
+case $1 in
+main)
+    timed_tests --profile quick --tests || status=$?
+    ${CARGO:-cargo} test --locked --profile quick --workspace --no-fail-fast --doc || status=$?
+    suites --test-threads 2 $main || status=$?
+    ;;
+system)
+    suites $(without $main $switching) || status=$?
+    suites --test-threads 2 $(without $main) $switching || status=$?
+    timed_tests --manifest-path guest/json-schema/Cargo.toml --target-dir target/guest --tests || status=$?
+    ;;
+*) fail "choose main or system" ;;
+esac
+exit "$status"
