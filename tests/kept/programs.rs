@@ -76,3 +76,6 @@ mod release_329cb8dd {
 
 #[doc = include_str!("b0127c61/programs/documentation.md")]
 mod b0127c61 {}
+
+#[doc = include_str!("4e9217dd/programs/documentation.md")]
+mod release_4e9217dd {}

@@ -1,4 +1,4 @@
-//! Gateways of the release b0127c61 are replaced one by one under load, before a switch and after one.
+//! Gateways of earlier releases are replaced one by one under load, before a switch and after one.
 
 use crate::gateway_faults::load::Load;
 use crate::gateway_faults::repeat_during;
@@ -17,7 +17,9 @@ use verbatim_tests::migration::Migrating;
 use verbatim_tests::proxy::balancer::Balancer;
 use verbatim_tests::{BesideLog as _, announce, programs, run, tools, workspace};
 
-const RELEASE: &str = "verbatim-b0127c61";
+/// The first release with gateways, which cannot take part in today's switch, and the last one.
+const FIRST: &str = "verbatim-b0127c61";
+const LAST: &str = "verbatim-4e9217dd";
 const TOPIC: &str = "orders";
 /// The topics that get a rule at the new and at the old gateway of a mixture.
 const LATER: [&str; 2] = ["first", "second"];
@@ -32,19 +34,25 @@ struct Site {
 #[test]
 #[ignore = "long: needs a build of that release"]
 fn gateways_are_replaced_before_a_switch() -> anyhow::Result<()> {
-    replace(false)
+    replace(FIRST, false)
 }
 
 #[test]
 #[ignore = "long: needs a build of that release"]
 fn gateways_are_replaced_after_a_switch() -> anyhow::Result<()> {
-    replace(true)
+    replace(FIRST, true)
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn gateways_of_the_last_release_are_replaced() -> anyhow::Result<()> {
+    replace(LAST, false).and_then(|()| replace(LAST, true))
 }
 
 #[test]
 #[ignore = "long: needs a build of that release"]
 fn no_earlier_gateway_or_host_ignores_a_pattern() -> anyhow::Result<()> {
-    let Some(release) = tools::find(RELEASE)? else { return Ok(()) };
+    let Some(release) = tools::find(FIRST)? else { return Ok(()) };
     let Some(kafka) = Kafka::start_with(1, &["broker.session.timeout.ms=6000"])? else { return Ok(()) };
     let earlier = || {
         let mut command = Command::new(release.program());
@@ -90,8 +98,8 @@ fn is_refused<T>(result: anyhow::Result<T>, expected: &str) -> anyhow::Result<()
     Ok(())
 }
 
-fn replace(has_switched: bool) -> anyhow::Result<()> {
-    let (Some(release), true) = (tools::find(RELEASE)?, Load::is_installed()?) else { return Ok(()) };
+fn replace(program: &str, has_switched: bool) -> anyhow::Result<()> {
+    let (Some(release), true) = (tools::find(program)?, Load::is_installed()?) else { return Ok(()) };
     let start = |own: &[&str]| Kafka::start_with(1, &[STEADY, own].concat());
     let Some((old, new)) = start(&[])?.zip(start(&["cluster.id=dGhlLW5ldy1jbHVzdGVyIQ"])?) else {
         return Ok(());
@@ -124,8 +132,10 @@ fn replace(has_switched: bool) -> anyhow::Result<()> {
                 require_ids(gateway, &[topic])?;
                 check(&gateways, &[TOPIC, topic]).with_context(|| format!("a deployment for {topic}"))?;
             }
-            let named = format!(":{} runs an earlier release", gateways[1].address().port());
-            site.migrate(today, &format!("--yes {direction}"))?.end(1)?.says(&[&named])?;
+            if program == FIRST {
+                let named = format!(":{} runs an earlier release", gateways[1].address().port());
+                site.migrate(today, &format!("--yes {direction}"))?.end(1)?.says(&[&named])?;
+            }
             site.upgrade(&mut gateways[1])?;
             check(&gateways, &[TOPIC, LATER[0], LATER[1]])?;
             eventually("plan", || site.migrate(today, &format!("--dry-run {direction}"))?.end(0))?;

@@ -4,6 +4,7 @@
 pub(crate) mod archive;
 mod commands;
 mod flags;
+mod gateways;
 mod metrics;
 mod migrations;
 mod modules;
@@ -23,7 +24,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
-const RELEASES: [&str; 4] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61"];
+const RELEASES: [&str; 5] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61", "4e9217dd"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.
@@ -31,8 +32,11 @@ const MASKED: (&str, i32) = ("masked", 0);
 const NORMAL: (&str, i32) = ("invoices", 1);
 /// A topic of f03f8f7 that has a key of `redact` without selecting that module.
 const STAGED: (&str, i32) = ("staged", 0);
+/// The topics that get the rule `has-id` when they are created, in the data of 4e9217dd and later.
+const FUTURE: &str = "later.*";
 const GROUP: &str = "billing";
 const INVALID_CONFIG: i16 = 40;
+const INVALID_RECORD: i16 = 87;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 /// Files that belong to a running host, or that it creates again.
 const LEFT_OUT: [&str; 3] = [".lock", "control.sock", "compiled"];
@@ -122,24 +126,45 @@ fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -
 }
 
 #[test]
+fn a_pattern_in_catalogue_2_covers_new_topics() -> anyhow::Result<()> {
+    let home = home_with_data("4e9217dd")?;
+    ensure!(fs::read_to_string(home.data().join("catalogue"))?.starts_with("#verbatim catalogue version=2 "));
+    // The second start reads the catalogue that today's program has written.
+    for (topic, code) in [("later-1", INVALID_RECORD), ("later-2", INVALID_RECORD), ("other", 0)] {
+        let host = home.start()?;
+        host.create_topic(topic, 1, &[])?;
+        let client = Client::connect(host.address())?;
+        let write = |value| anyhow::Ok(client.produce((topic, 0), None, &batch(0, 0, &[value])?)?.error_code);
+        ensure!((write("{}")?, write(r#"{"id":"a"}"#)?) == (code, 0), topic);
+        host.stop()?;
+    }
+    Ok(())
+}
+
+#[test]
 #[ignore = "manual: writes the files of a release; see tests/kept/README.md"]
 fn manual_write_kept_files() -> anyhow::Result<()> {
-    let release = std::env::var("VERBATIM_KEPT_RELEASE").context("VERBATIM_KEPT_RELEASE")?;
-    let program = PathBuf::from(std::env::var("VERBATIM_KEPT_PROGRAM").context("VERBATIM_KEPT_PROGRAM")?);
+    let (release, program) = given_release()?;
     let data = folder(&release).join("data");
     ensure!(!data.exists(), "{} exists, and is never changed", data.display());
     let home = home(&release)?.program(&program);
     let host = home.start()?;
     write(&host, &home.data()).and_then(|()| check(&host)).beside("the host", || host.log())?;
-    if release == "f03f8f7" {
-        host.create_topic(STAGED.0, 1, &["produce.at.offset.rewrite=allow", "redact.mask.json=$.card"])?;
-    }
+    let mut deploy = Command::new(&program);
+    deploy.args(["module", "deploy", "modules/kept/has-id.wasm", "--future-topics", "--topics", FUTURE]);
+    run::run(deploy.arg("--data").arg(home.data()), b"")?.success()?;
     host.stop()?;
     copy(&home.data(), &data)?;
     let host = home.start()?;
     let results = commands::run(&folder(&release), &program, (&home, &host))?;
     fs::write(folder(&release).join("results.json"), serde_json::to_string_pretty(&results)? + "\n")?;
     host.stop()
+}
+
+/// Returns the release whose files are to be written, and its program.
+fn given_release() -> anyhow::Result<(String, PathBuf)> {
+    let variable = |name| std::env::var(name).context(name);
+    Ok((variable("VERBATIM_KEPT_RELEASE")?, variable("VERBATIM_KEPT_PROGRAM")?.into()))
 }
 
 fn folder(version: &str) -> PathBuf {

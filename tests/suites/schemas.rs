@@ -256,6 +256,10 @@ fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry)
         verbatim(format!("module test {RULE} --registry {url} --topic avro --bootstrap-server {source}"))?
             .success()?;
     ensure!(tested.contains("4 accepted, 1 refused"), tested);
+    let kept = verbatim(format!(
+        "module test modules/kept/lookups.wasm --config lookups.registry={url} --topic avro --bootstrap-server {source}"
+    ))?;
+    ensure!(kept.stdout.contains("avro Ok(Avro) Ok(true) true"), "{kept}");
     fails(
         verbatim(format!(
             "module test {RULE} --registry {url}/wrong --topic avro --bootstrap-server {source}"

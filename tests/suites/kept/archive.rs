@@ -11,7 +11,11 @@ use verbatim_tests::run;
 
 /// Starts the source and the target of the kept direct migrations. Returns `None` if Kafka is missing.
 pub(crate) fn start_migrations(release: &str) -> anyhow::Result<Option<(Kafka, Kafka)>> {
-    let archive = Archive::unpack(release, "migrations")?;
+    start_pair(&Archive::unpack(release, "migrations")?)
+}
+
+/// Starts the brokers of the folders `source` and `target`.
+pub(super) fn start_pair(archive: &Archive) -> anyhow::Result<Option<(Kafka, Kafka)>> {
     let (source, target) = thread::scope(|scope| {
         let source = scope.spawn(|| archive.start("source"));
         let target = archive.start("target");

@@ -12,6 +12,17 @@ use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::Home;
 use verbatim_tests::wait_for;
 
+const OF_GATEWAYS: &str = "verbatim_gateway_";
+
+/// Checks a gateway that has a rule and has switched. Another one lacks some series.
+pub(super) fn are_served_by(gateway: &Gateway) -> anyhow::Result<()> {
+    let (_, served) = gateway.get("/metrics")?;
+    check_lines(
+        "metrics.txt",
+        |line| if line.starts_with(OF_GATEWAYS) { check(line, &served) } else { Ok(()) },
+    )
+}
+
 #[test]
 fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
     let (kept, file) = (home_with_data("329cb8dd")?, NamedTempFile::new()?);
@@ -23,13 +34,14 @@ fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
     let config = file.path().display().to_string();
     let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0", "--config-file", &config]);
     let host = home.start()?;
-    let gateway = Gateway::start(&source.bootstrap(), &[])?;
     let (address, mut last) = (host.metrics_address()?, Ok(()));
     // Many series appear only once the mirror has copied something, and one after a refusal.
     let complete = wait_for("complete metrics", Duration::from_secs(60), || {
         Client::connect(host.address())?.produce(COPY, None, &batch(0, 0, &["no tag"])?)?;
-        let served = get(address, "/metrics")? + &gateway.get("/metrics")?.1;
-        last = check_lines("metrics.txt", |line| check(line, &served));
+        let served = get(address, "/metrics")?;
+        last = check_lines("metrics.txt", |line| {
+            if line.starts_with(OF_GATEWAYS) { Ok(()) } else { check(line, &served) }
+        });
         Ok(last.is_ok().then_some(()))
     });
     last.and(complete)

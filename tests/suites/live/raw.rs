@@ -16,34 +16,34 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
 
 /// The topic of these producers.
-pub(super) const TOPIC: &str = "limited-raw";
+pub(crate) const TOPIC: &str = "limited-raw";
 /// The longest sessions and transactions that the new cluster allows.
-pub(super) const TIMEOUT_MS: i32 = 900_000;
+pub(crate) const TIMEOUT_MS: i32 = 900_000;
 /// The age of timestamps at which an open transaction seems abandoned.
-pub(super) const OLD_MS: i64 = 3_600_000;
-pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-pub(super) const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
-pub(super) const INVALID_PRODUCER_EPOCH: i16 = 47;
-pub(super) const PRODUCER_FENCED: i16 = 90;
+pub(crate) const OLD_MS: i64 = 3_600_000;
+pub(crate) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+pub(crate) const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+pub(crate) const INVALID_PRODUCER_EPOCH: i16 = 47;
+pub(crate) const PRODUCER_FENCED: i16 = 90;
 /// The errors of a coordinator that is loading, or completing a transaction.
 const PASSING: [i16; 5] = [14, 15, 16, 19, 51];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Producer {
-    pub(super) transactional_id: Option<&'static str>,
-    pub(super) id: i64,
-    pub(super) epoch: i16,
+pub(crate) struct Producer {
+    pub(crate) transactional_id: Option<&'static str>,
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
     /// True for version 2 of transactions, in which each has its own epoch (KIP-890).
-    pub(super) raises_epoch: bool,
+    pub(crate) raises_epoch: bool,
     /// The age of its records' timestamps.
-    pub(super) age_ms: i64,
+    pub(crate) age_ms: i64,
 }
 
-pub(super) fn connect(gateway: &Gateway) -> anyhow::Result<Wire> {
+pub(crate) fn connect(gateway: &Gateway) -> anyhow::Result<Wire> {
     connect_to(gateway, 1)
 }
 
-pub(super) fn connect_to(gateway: &Gateway, broker: i32) -> anyhow::Result<Wire> {
+pub(crate) fn connect_to(gateway: &Gateway, broker: i32) -> anyhow::Result<Wire> {
     let mut wire = Wire::connect(gateway.broker(broker)?)?;
     wire.call(1, &SaslHandshakeRequest::default().with_mechanism("PLAIN".into()))?;
     let response =
@@ -53,7 +53,7 @@ pub(super) fn connect_to(gateway: &Gateway, broker: i32) -> anyhow::Result<Wire>
 }
 
 /// Joins a group, and returns the request that leaves it.
-pub(super) fn join(
+pub(crate) fn join(
     wire: &mut Wire,
     group: &'static str,
     kind: &'static str,
@@ -74,7 +74,7 @@ pub(super) fn join(
 }
 
 impl Producer {
-    pub(super) fn start(
+    pub(crate) fn start(
         wire: &mut Wire,
         transactional_id: Option<&'static str>,
         timeout_ms: i32,
@@ -93,7 +93,7 @@ impl Producer {
     }
 
     /// Writes a batch with one record. Like all further requests, it returns the error code.
-    pub(super) fn write(&self, wire: &mut Wire, sequence: i32, value: &str) -> anyhow::Result<i16> {
+    pub(crate) fn write(&self, wire: &mut Wire, sequence: i32, value: &str) -> anyhow::Result<i16> {
         let record = NewRecord::new(0, now_ms() - self.age_ms).key(b"0").value(value.as_bytes());
         let batch = BatchBuilder::new(0).producer(self.id, self.epoch, sequence).record(record);
         let batch = if self.transactional_id.is_some() { batch.transactional() } else { batch }.build()?;
@@ -113,7 +113,7 @@ impl Producer {
     }
 
     /// Begins a transaction with one record.
-    pub(super) fn begin(&self, wire: &mut Wire, sequence: i32, value: &str) -> anyhow::Result<i16> {
+    pub(crate) fn begin(&self, wire: &mut Wire, sequence: i32, value: &str) -> anyhow::Result<i16> {
         if self.raises_epoch {
             return self.write(wire, 0, value);
         }
@@ -132,7 +132,7 @@ impl Producer {
         if code == 0 { self.write(wire, sequence, value) } else { Ok(code) }
     }
 
-    pub(super) fn end(&mut self, wire: &mut Wire, commits: bool) -> anyhow::Result<i16> {
+    pub(crate) fn end(&mut self, wire: &mut Wire, commits: bool) -> anyhow::Result<i16> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.name().unwrap_or_default())
             .with_committed(commits);
