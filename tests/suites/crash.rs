@@ -1,7 +1,7 @@
 //! Killing a host by SIGKILL during writes with `flush = always` loses no acknowledged batch, and does not damage
 //! epochs and topics.
 //!
-//! `make test` kills the host five times, `make soak` fifty times. `VERBATIM_SEED` reproduces the times.
+//! `make test-system` kills the host five times, `make soak` fifty times. `VERBATIM_SEED` reproduces the times.
 
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;

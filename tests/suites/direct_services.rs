@@ -10,24 +10,11 @@ mod scene;
 mod topics;
 
 use scene::Scene;
-use verbatim_tests::{not_run, parts, soak, tools};
+use verbatim_tests::{parts, tools};
 
 const SUITE: &str = "direct_services";
 /// Waiting migrations keep asking the brokers, so that more of them at once take longer in all.
 const LANES: usize = 6;
-/// The parts of a short run, beside those of the rehearsal.
-const SHORT: [&str; 10] = [
-    "redpanda",
-    "from-redpanda",
-    "confluent",
-    "msk-serverless",
-    "dropped-markers",
-    "quota",
-    "fixed",
-    "clamped",
-    "retention",
-    "kfake",
-];
 
 #[test]
 fn each_service_gets_equal_records_or_is_refused_before_the_fence() -> anyhow::Result<()> {
@@ -40,9 +27,5 @@ fn each_service_gets_equal_records_or_is_refused_before_the_fence() -> anyhow::R
     all.extend(
         tools::for_part("kfake", || tools::find("kfake"))?.map(|program| kfake::part(&scene, program)),
     );
-    if !soak() && parts::selection().is_none() {
-        not_run("most services and restrictions, which `make soak` covers");
-        all.retain(|(name, _)| SHORT.contains(name));
-    }
     parts::in_lanes(SUITE, LANES, all).and(rehearsed)
 }

@@ -11,13 +11,11 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
-use std::process::Command;
 use std::{fs, thread};
-use tempfile::TempDir;
-use verbatim_tests::gateway::{Gateway, free_ports};
+use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::PATIENCE;
-use verbatim_tests::{BesideLog as _, programs, wait_for};
+use verbatim_tests::{BesideLog as _, wait_for};
 
 /// A topic with a rule, which both clusters have.
 const RULED: &str = "ruled";
@@ -30,7 +28,6 @@ struct Site {
     gateway: Gateway,
     old: Kafka,
     new: Kafka,
-    cache: TempDir,
 }
 
 #[test]
@@ -62,13 +59,9 @@ impl Site {
         });
         let Some((old, new)) = old?.zip(new?) else { return Ok(None) };
         [&old, &new].into_iter().try_for_each(|cluster| client(cluster)?.create(RULED))?;
-        let (mut command, cache) = (Command::new(programs::verbatim()?), TempDir::new()?);
-        command.args(["gateway", "--bootstrap-server", &old.bootstrap(), "--target", &new.bootstrap()]);
-        command.args(["--listen", &free_ports()?.to_string(), "--metrics-listen", "127.0.0.1:0"]);
-        command.env("XDG_CACHE_HOME", cache.path());
-        let gateway = Gateway::start_command(command)?;
+        let gateway = Gateway::start_between(Timings::Short, &old.bootstrap(), &new.bootstrap())?;
         require_ids(&gateway, &[RULED])?;
-        Ok(Some(Self { gateway, old, new, cache }))
+        Ok(Some(Self { gateway, old, new }))
     }
 }
 
@@ -81,7 +74,7 @@ fn client(cluster: &Kafka) -> anyhow::Result<Client> {
 }
 
 fn a_restart_compiles_nothing(site: &mut Site) -> anyhow::Result<()> {
-    let folder = site.cache.path().join("verbatim/compiled");
+    let folder = site.gateway.cache().join("verbatim/compiled");
     // A compilation replaces its file, and a use sets its time.
     let files = || {
         let all = fs::read_dir(&folder)?

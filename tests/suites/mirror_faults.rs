@@ -1,7 +1,7 @@
 //! Mirrors with lost responses, closed connections, killed processes, and slow or unreachable sources. In the end,
 //! the copy equals its source byte for byte and gives the same responses, without additional data.
 //!
-//! `make test` runs 10 rounds and 3 kills with a host as the source, `make soak` 200 and 50 with each source. `VERBATIM_SEED`
+//! `make test-system` runs 10 rounds and 3 kills with a host as the source, `make soak` 200 and 50 with each source. `VERBATIM_SEED`
 //! reproduces the faults. The sources are a real Kafka broker, and a host with captured logs, which does not need Java.
 
 mod copy;

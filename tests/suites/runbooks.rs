@@ -38,7 +38,6 @@ fn the_runbooks_work() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "long: starts two clusters, and other tests cover its steps"]
 fn the_demo_with_kafka_prints_the_transcript() -> anyhow::Result<()> {
     if !tools::fetched("bin/kafka-server")? {
         return Ok(());

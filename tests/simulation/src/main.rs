@@ -26,11 +26,11 @@ mod world;
 use mutants::Mutant;
 use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM, TRAPS_FROM, WAVES_FROM};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 300;
 const LIVE_SEEDS: u64 = 40;
-const MIRRORED_SEEDS: u64 = 7;
-const WAVES_SEEDS: u64 = 7;
-const RESTRICTED_SEEDS: u64 = 50;
+const MIRRORED_SEEDS: u64 = 13;
+const WAVES_SEEDS: u64 = 13;
+const RESTRICTED_SEEDS: u64 = 100;
 const TRAP_SEEDS: u64 = 54;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;

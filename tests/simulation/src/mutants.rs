@@ -1,5 +1,7 @@
 //! The defects that the simulation must find.
 
+use std::io::Write as _;
+
 use verbatim_mirror::mutant::Mutant as Safeguard;
 use verbatim_sim::Random;
 use verbatim_switch::mutant::Mutant as OfGateway;
@@ -11,6 +13,8 @@ use crate::{LIVE_SEEDS, runner};
 
 /// The seeds among which one must find a mutant.
 const SEARCHED: u64 = 5_000;
+/// The name of each mutant, with a seed that has found it.
+const HINTS: &str = include_str!("../mutants.txt");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mutant {
@@ -37,7 +41,7 @@ impl Mutant {
         }
     }
 
-    /// Searches instead of naming a seed, because every change of the product gives the seeds other runs.
+    /// Tries the seed of [`HINTS`], and then searches, because a change of the product can give the seeds other runs.
     pub(crate) fn is_found(self) -> bool {
         let seeds = match self {
             Self::Command(_) => runner::given_seeds(0, SEARCHED),
@@ -50,15 +54,26 @@ impl Mutant {
             }
             Self::Gateway(_) => runner::given_seeds(LIVE_FROM, SEARCHED),
         };
-        seeds.filter(|seed| self.suits(&Scenario::new(*seed, &mut Random::new(*seed)))).any(|seed| {
-            let finding = runner::run(seed, Some(self)).finding;
-            let finding = finding.filter(|found| {
-                self.violations().contains(&found.violation) && runner::run(seed, None).finding.is_none()
-            });
-            finding
-                .inspect(|found| println!("VERBATIM_MUTANT={} VERBATIM_SEED={seed}: {found:?}", self.name()))
-                .is_some()
-        })
+        let name = self.name();
+        let hint = HINTS.lines().find_map(|line| line.strip_prefix(&name)?.trim().parse().ok());
+        let mut tried = hint.filter(|seed| seeds.contains(seed)).into_iter().chain(seeds);
+        let Some(seed) = tried.find(|seed| self.shows_in(*seed)) else { return false };
+        if hint != Some(seed) {
+            // The output of the print macros is hidden if the test passes.
+            _ = writeln!(
+                std::io::stderr(),
+                "to save the search, write `{name} {seed}` in tests/simulation/mutants.txt"
+            );
+        }
+        true
+    }
+
+    fn shows_in(self, seed: u64) -> bool {
+        self.suits(&Scenario::new(seed, &mut Random::new(seed)))
+            && runner::run(seed, Some(self))
+                .finding
+                .is_some_and(|found| self.violations().contains(&found.violation))
+            && runner::run(seed, None).finding.is_none()
     }
 
     const fn violations(self) -> &'static [Violation] {

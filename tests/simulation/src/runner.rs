@@ -21,7 +21,7 @@ const TEST: &str = "migrations_keep_their_invariants";
 const JOURNAL: &str = "journal: ";
 const MUTANT: &str = "VERBATIM_MUTANT";
 /// Ends a loop that never lets the simulated time pass.
-const CPU_SECONDS_MAX: u64 = 60;
+const CPU_SECONDS_MAX: u64 = 120;
 const STACK_BYTES: usize = 16 << 20;
 
 /// Runs one seed and exits, if this is a child process.

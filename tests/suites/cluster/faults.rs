@@ -2,7 +2,7 @@
 //! copy, topics and partitions are created at the source and in the cluster, and an unrelated producer writes. Everything must heal
 //! without a restart or an operator.
 //!
-//! `make test` runs 5 rounds, `make soak` 50 with each of several settings. `VERBATIM_SEED` reproduces the faults.
+//! `make test-system` runs 5 rounds, `make soak` 50 with each of several settings. `VERBATIM_SEED` reproduces the faults.
 
 use super::load::{LIVE, Member, Writer};
 use super::ordinary::{self, Producer};

@@ -19,7 +19,7 @@ use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::User;
 
 /// The number of faults in which each kind occurs once.
-const KINDS: usize = Fault::ALL.len();
+pub(super) const KINDS: usize = Fault::ALL.len();
 
 const USERS: [User; 2] = [User::Admin, User::Limited];
 /// The number of faults after which new topics are copied, so that faults also hit the beginning of copies.

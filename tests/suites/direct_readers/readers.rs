@@ -5,16 +5,14 @@ use super::topics::Topic;
 use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use verbatim_tests::announce;
 use verbatim_tests::tools::{self, Tool};
 
 pub(super) const COMMITTED: &str = "read_committed";
 const UNCOMMITTED: &str = "read_uncommitted";
 
-const PYTHON: &str = "kafka-python";
 const OLD_PYTHON: &str = "kafka-python-2.0";
 const CLIENTS: [&str; 8] =
-    ["java", "librdkafka", "franz-go", "sarama", "kafka-go", "kafkajs", PYTHON, OLD_PYTHON];
+    ["java", "librdkafka", "franz-go", "sarama", "kafka-go", "kafkajs", "kafka-python", OLD_PYTHON];
 
 /// The time limit for a partition in seconds.
 const PATIENCE: &str = "30";
@@ -80,13 +78,7 @@ impl Reader {
         queries: &[Query<'_>],
     ) -> anyhow::Result<Vec<View>> {
         let arguments = [&side.kafka.bootstrap(), isolation, PATIENCE];
-        let read = || self.tool.succeed_with(&arguments, &serde_json::to_vec(queries)?);
-        let mut output = read()?;
-        // On a busy machine, it can stall in partitions that it otherwise reads. A stall because of the log comes again.
-        if self.name == PYTHON && output.contains("the consumer stalls") {
-            announce("direct_readers: kafka-python has stalled, and reads again");
-            output = read()?;
-        }
+        let output = self.tool.succeed_with(&arguments, &serde_json::to_vec(queries)?)?;
         let views: Vec<View> = serde_json::from_str(&output)?;
         ensure!(views.len() == queries.len(), "{} has answered {} queries", self.name, views.len());
         Ok(views)

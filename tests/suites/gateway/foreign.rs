@@ -1,4 +1,4 @@
-//! The test suites of other projects have the same results through gateways as at three brokers.
+//! The test suites of other projects have the same results through gateways as at the brokers.
 
 use super::scene::{PATIENCE, SETTINGS, Scene};
 use crate::clients_foreign::{PASSWORD, USER, add_scram_user, listener_files, results_in, script, tests_of};
@@ -14,28 +14,26 @@ use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::{announce, parts, programs, run, tools, wait_for};
 
-/// How often a test may fail on one side only. Some expect all brokers to know of a change at once.
-const ATTEMPTS: usize = 3;
-/// Tests that are written for one broker, and pass with three only by chance: see `tests/compat/README.md`.
-const BY_CHANCE: [&str; 2] = ["::test_alter_replica_log_dirs", "::test_delete_records"];
-const ATTEMPTS_BY_CHANCE: usize = 40;
-
 struct Suite {
     name: &'static str,
     /// The time limit for all tests in Go, and for each in Python.
     seconds: &'static str,
-    /// The tests of a short run.
+    /// The number of brokers for which the whole suite is written. With more, some tests would pass only by chance.
+    brokers: usize,
+    /// The tests of a short run, which has three brokers.
     some: &'static [&'static str],
 }
 
 const FRANZ_GO: Suite = Suite {
     name: "franz-go",
     seconds: "900",
+    brokers: 3,
     some: &["Test848RegexBrokerResolves", "TestGroupSimple", "TestShareGroup"],
 };
 const KAFKA_PYTHON: Suite = Suite {
     name: "kafka-python",
     seconds: "120",
+    brokers: 1,
     some: &[
         "test_admin_integration.py::test_describe_configs_broker_resource_returns_configs",
         "test_admin_integration.py::test_describe_metadata_quorum",
@@ -72,8 +70,7 @@ pub(super) fn some_tests_pass(scene: &Scene) -> anyhow::Result<()> {
     let side =
         Side { name: "short", listeners: [scene.gateway.address(); 3], certificates: scene.folder.0.path() };
     for suite in [&FRANZ_GO, &KAFKA_PYTHON] {
-        let mut results = side.run(suite, suite.some, 1)?;
-        side.repeat(suite, suite.some, &mut results)?;
+        let results = side.run(suite, suite.some)?;
         ensure!(with(&results, "pass").len() == suite.some.len(), "{results:?}: see {}", logs()?.display());
     }
     Ok(())
@@ -85,7 +82,7 @@ fn on_both_sides(suite: &Suite) -> anyhow::Result<()> {
     }
     let folder = listener_files()?;
     let certificates = folder.path();
-    let Some(kafka) = start_brokers(certificates)? else { return Ok(()) };
+    let Some(kafka) = start_brokers(suite.brokers, certificates)? else { return Ok(()) };
     let [plain, sasl, tls] = ["PLAINTEXT", "SASL_PLAINTEXT", "SSL"].map(|name| kafka.listener(1, name));
     let direct = Side { name: "direct", listeners: [plain?, sasl?, tls?], certificates };
     let mut gateways = start_gateways(&direct)?;
@@ -100,9 +97,7 @@ fn compare(suite: &Suite, direct: &Side<'_>, forwarded: &Side<'_>) -> anyhow::Re
     let all = tests_of(suite.name)?;
     let all = Vec::from_iter(all.iter().map(String::as_str).filter(|test| parts::is_selected(test)));
     ensure!(!all.is_empty(), "VERBATIM_PARTS names no test of {}", suite.name);
-    let (mut expected, mut found) = (direct.run(suite, &all, 1)?, forwarded.run(suite, &all, 1)?);
-    direct.repeat(suite, &with(&found, "pass"), &mut expected)?;
-    forwarded.repeat(suite, &with(&expected, "pass"), &mut found)?;
+    let (expected, found) = (direct.run(suite, &all)?, forwarded.run(suite, &all)?);
     let different = all.iter().map(|test| (test, expected.get(*test), found.get(*test)));
     let different =
         Vec::from_iter(different.filter(|(_, expected, found)| expected != found || found.is_none()));
@@ -114,9 +109,9 @@ fn compare(suite: &Suite, direct: &Side<'_>, forwarded: &Side<'_>) -> anyhow::Re
 
 impl Side<'_> {
     /// Runs tests, and returns the result of each that has ended.
-    fn run(&self, suite: &Suite, tests: &[&str], attempt: usize) -> anyhow::Result<BTreeMap<String, String>> {
+    fn run(&self, suite: &Suite, tests: &[&str]) -> anyhow::Result<BTreeMap<String, String>> {
         let [plain, sasl, tls] = self.listeners.map(|address| address.to_string());
-        let (mut script, name) = (script(suite.name), format!("{}-{}-{attempt}", suite.name, self.name));
+        let (mut script, name) = (script(suite.name), format!("{}-{}", suite.name, self.name));
         script.args(["run", &plain, suite.seconds]).args(tests);
         script.envs([
             ("SASL_ADDRESS", sasl),
@@ -134,27 +129,6 @@ impl Side<'_> {
         ));
         Ok(results)
     }
-
-    /// Runs those of these tests again that have not passed.
-    fn repeat(
-        &self,
-        suite: &Suite,
-        tests: &[&str],
-        results: &mut BTreeMap<String, String>,
-    ) -> anyhow::Result<()> {
-        for attempt in 2..=ATTEMPTS_BY_CHANCE {
-            let passed = with(results, "pass");
-            let may_repeat =
-                |test: &str| attempt <= ATTEMPTS || BY_CHANCE.iter().any(|name| test.ends_with(name));
-            let open = Vec::from_iter(
-                tests.iter().copied().filter(|test| !passed.contains(test) && may_repeat(test)),
-            );
-            if !open.is_empty() {
-                results.extend(self.run(suite, &open, attempt)?);
-            }
-        }
-        Ok(())
-    }
 }
 
 fn with<'a>(results: &'a BTreeMap<String, String>, result: &str) -> Vec<&'a str> {
@@ -168,7 +142,7 @@ fn logs() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-fn start_brokers(certificates: &Path) -> anyhow::Result<Option<Kafka>> {
+fn start_brokers(count: usize, certificates: &Path) -> anyhow::Result<Option<Kafka>> {
     let scram = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;";
     let listeners = fs::read_to_string(certificates.join("listeners.properties"))?;
     let own = format!(
@@ -182,7 +156,7 @@ fn start_brokers(certificates: &Path) -> anyhow::Result<Option<Kafka>> {
         listeners.replace("\nplain.", "\nlistener.name.sasl_plaintext.plain.")
     );
     let settings = [STEADY, SETTINGS, &Vec::from_iter(own.lines())].concat();
-    let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(None) };
+    let Some(kafka) = Kafka::start_with(count, &settings)? else { return Ok(None) };
     let first = kafka.listener(1, "PLAINTEXT")?;
     add_scram_user(first)?;
     // Otherwise only the first side would have to wait for the internal topics.

@@ -17,7 +17,7 @@ use verbatim_client::table;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, ProduceRequest};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_tests::gateway::Gateway;
+use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::wait_for;
@@ -204,7 +204,7 @@ pub(super) fn after_switches(rig: &mut Rig) -> anyhow::Result<()> {
     rig.gateways.iter_mut().try_for_each(Gateway::stop)?;
     Client::new(rig.new.addresses()[0], "").delete(GATEWAYS_TOPIC)?;
     let (left, used) = (rig.new.bootstrap(), rig.old.bootstrap());
-    let start = || Gateway::start(&left, &["--target", &used]);
+    let start = || Gateway::start_between(Timings::Short, &left, &used);
     rig.old.freeze(1, true)?;
     let refusal = start().err();
     rig.old.freeze(1, false)?;

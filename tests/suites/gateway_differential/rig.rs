@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::thread;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_tests::gateway::Gateway;
+use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::{Migrating, PATIENCE};
 use verbatim_tests::{programs, wait_for, watch_for};
@@ -40,7 +40,7 @@ impl Rig {
             (start(&[]), new.join().unwrap_or_else(|_| Err(anyhow!("a panic"))))
         });
         let Some((old, new)) = old?.zip(new?) else { return Ok(None) };
-        let start = || Gateway::start_fixed(&old.bootstrap(), &["--target", &new.bootstrap()]);
+        let start = || Gateway::start_between(Timings::Short, &old.bootstrap(), &new.bootstrap());
         Ok(Some(Self { gateways: [start()?, start()?], old, new }))
     }
 
@@ -60,7 +60,7 @@ impl Rig {
         ]);
         command.args(["--topics", &format!("{MOVED}-.*"), "--groups", &format!("{MOVED}-.*")]);
         command.args(options.split_whitespace());
-        Migrating::start(command)
+        Migrating::start(Timings::Short.of(command))
     }
 
     /// Returns the command of the first or second switch when the gateways hold all requests for its promotion.

@@ -1,10 +1,11 @@
 //! A member with `group.protocol=consumer` repeats an early commit after its last one, as librdkafka does after an error.
 
 use super::raw;
+use super::runbooks::wait_for_status;
 use crate::gateway::wire::{Wire, name};
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use verbatim_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,11 +13,13 @@ use verbatim_protocol::messages::offset_commit_request::{
 use verbatim_protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
 };
+use verbatim_tests::gateway::Gateway;
 use verbatim_tests::migration::PATIENCE;
-use verbatim_tests::migration::live::{INPUT, Site};
+use verbatim_tests::migration::live::{EVERYTHING, INPUT, Site};
 use verbatim_tests::wait_for;
 
 const GROUP: &str = "limited-retried";
+const LEASE: Duration = Duration::from_secs(30);
 const REBALANCE_IN_PROGRESS: i16 = 27;
 
 struct Member(ConsumerGroupHeartbeatRequest);
@@ -26,17 +29,16 @@ pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> any
     let mut member = Member::new();
     member.wait_for_topics(first, 1)?;
     member.commit(first, [4, 4], [0, 0])?;
-    thread::scope(|scope| {
-        let switching = scope.spawn(|| site.switch(""));
-        member.wait_for_topics(first, 0)?;
-        // The application has gone back before the switch, which must be possible.
-        member.commit(first, [2, 2], [0, 0])?;
-        // On a busy machine, the other gateway does not wait for the news.
-        thread::sleep(Duration::from_secs(3));
-        member.commit(second, [1, 3], [REBALANCE_IN_PROGRESS, 0])?;
-        first.call(1, &member.0.clone().with_member_epoch(-1))?;
-        switching.join().ok().context("the switch has panicked")?
-    })?;
+    let command = site.migrate(&format!("{EVERYTHING} --yes"))?;
+    member.wait_for_topics(first, 0)?;
+    // The application has gone back before the switch, which must be possible.
+    member.commit(first, [2, 2], [0, 0])?;
+    wait_for_status(site, "switches", &(site.switches + 1).into())?;
+    // A commit waits only briefly for the news of other gateways.
+    wait_for_read(&site.gateways[1])?;
+    member.commit(second, [1, 3], [REBALANCE_IN_PROGRESS, 0])?;
+    first.call(1, &member.0.clone().with_member_epoch(-1))?;
+    site.count_switch(&command.end(0)?)?;
     let request = OffsetFetchRequest::default().with_group_id(GroupId(GROUP.into())).with_topics(None);
     let found = first.call(7, &request)?.topics.into_iter().flat_map(|topic| topic.partitions);
     let mut found = Vec::from_iter(found.map(|one| (one.partition_index, one.committed_offset)));
@@ -44,6 +46,15 @@ pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> any
     ensure!(found == [(0, 2), (1, 3)], "the group continues at {found:?}");
     // No migration would return to a cluster where the group is ahead.
     Member(member.0.with_member_id("".into()).with_member_epoch(-1)).commit(first, [4, 4], [0, 0])
+}
+
+/// Waits until a gateway has read all that is in its topic now. Its lease counts from the beginning of its last read.
+fn wait_for_read(gateway: &Gateway) -> anyhow::Result<()> {
+    let began = Instant::now();
+    wait_for("new lease", PATIENCE, || {
+        let end = began.elapsed() + Duration::from_secs(gateway.metric("verbatim_gateway_lease_seconds")?);
+        Ok((end > LEASE).then_some(()))
+    })
 }
 
 impl Member {

@@ -1,12 +1,11 @@
-//! A gateway, the command or a broker is killed or paused in each step of a cut-over. No record is lost or stored twice, and
+//! A gateway, the command or a broker is killed or paused at the start of each step of a cut-over. No record is lost or stored twice, and
 //! applications notice only what `ledger/permitted.rs` lists for that fault.
 
 use super::ledger::{self, Judge, KILL_CLUSTER, Verdict};
 use super::{commits, round_trips};
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_sim::Random;
@@ -74,7 +73,7 @@ fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
 
 /// Pauses a gateway that has drained.
 fn a_missing_gateway_is_named(site: &Site) -> anyhow::Result<()> {
-    let ([gateway, _], (command, _)) = (&site.gateways, stopped_at(site, "copy-rest")?);
+    let ([gateway, _], command) = (&site.gateways, site.migrate_until("copy-rest")?);
     gateway.signal(Signal::STOP)?;
     command.signal(Signal::CONT)?;
     command.end(1)?.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop)
@@ -117,10 +116,12 @@ fn switch(
     random: &mut Random,
 ) -> anyhow::Result<String> {
     let broker = choose_broker(cluster(site, fault), random)?;
-    let (mut command, reached) = stopped_at(site, step)?;
+    let mut command = site.migrate_until(step)?;
     let kills = fault.starts_with("kill");
     if fault.ends_with("command") {
-        command.signal(if kills { Signal::KILL } else { Signal::STOP })?;
+        if kills {
+            command.signal(Signal::KILL)?;
+        }
         fleet.wait_for_progress().context("without the command")?;
         command.signal(Signal::CONT)?;
     } else if fault.ends_with("gateway") {
@@ -143,21 +144,21 @@ fn switch(
     if ended.says(&["within the hold"]).is_ok() {
         ended.says(&["the steps of the hold took: draining", "or raise --hold-ms"])?;
     }
-    let mut failures = Vec::new();
     // A group whose members were cut off has moved all the same.
-    while ended.code != Some(0) && ended.says(&["may have read records twice"]).is_err() {
-        ensure!(failures.len() < 3, "the command fails after the fault: {failures:?}: {ended}");
-        failures.push(ended.code.and(ended.stderr.lines().last()).unwrap_or("killed").to_owned());
+    let has_moved =
+        |ended: &Ended| ended.code == Some(0) || ended.says(&["may have read records twice"]).is_ok();
+    let mut failure = None;
+    if !has_moved(&ended) {
+        failure = Some(ended.code.and(ended.stderr.lines().last()).unwrap_or("killed").to_owned());
         fleet.wait_for_progress().with_context(|| ended.to_string())?;
+        // The fault is over, so the manual's remedy must work at once.
         ended = site.migrate(&format!("{EVERYTHING} --yes"))?.end_with_any(&[0, 1])?;
+        ensure!(has_moved(&ended), "the command fails again after {failure:?}: {ended}");
     }
     site.count_switch(&ended)?;
     fleet.wait_for_progress()?;
     fleet.errors.get_or_insert_default().extend(dissolved_groups(&ended)?);
-    Ok(format!(
-        "it struck in {reached}; failed commands: {failures:?}; problems: {}",
-        ended.last("migration")?["problems"]
-    ))
+    Ok(format!("the failure of the command: {failure:?}; problems: {}", ended.last("migration")?["problems"]))
 }
 
 /// Returns the groups that the command could not hand over, in the form of their own errors.
@@ -165,29 +166,6 @@ fn dissolved_groups(ended: &Ended) -> anyhow::Result<Vec<String>> {
     let problems = ended.last("migration")?["problems"].as_array().context("no problems")?;
     let groups = problems.iter().filter_map(|problem| problem.as_str()?.strip_prefix("the group "));
     Ok(groups.map(str::to_owned).collect())
-}
-
-/// Starts a migration, and pauses it once it has begun a step. Returns the step that it has reached by then, which may be a later one.
-pub(super) fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
-    let pattern = regex::Regex::new(r#"a step of the migration begins.*action\W+([a-z-]+)"#)?;
-    let steps = |command: &Migrating| {
-        Vec::from_iter(
-            pattern
-                .captures_iter(&command.output().stderr)
-                .filter_map(|found| Some(found.get(1)?.as_str().to_owned())),
-        )
-    };
-    let (mut command, began) = (site.migrate(&format!("{EVERYTHING} --yes"))?, Instant::now());
-    while command.is_running() {
-        if steps(&command).iter().any(|begun| begun == step) {
-            command.signal(Signal::STOP)?;
-            let reached = steps(&command).pop().unwrap_or_default();
-            return Ok((command, reached));
-        }
-        ensure!(began.elapsed() < PATIENCE, "no step {step} in time: {}", command.output());
-        sleep(Duration::from_millis(2));
-    }
-    bail!("the command has ended before the step {step}: {}", command.output())
 }
 
 /// Lets the command run until it ends, for at most this time.

@@ -12,7 +12,8 @@ use verbatim_tests::{BesideLog as _, tools, wait_for};
 
 #[test]
 fn a_consumer_and_a_rule_move() -> anyhow::Result<()> {
-    let (Some(_), Some(site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
+    let (Some(_), Some(site)) = (tools::find("kcat")?, Plain::start_with(1, [Duration::ZERO; 2], &[])?)
+    else {
         return Ok(());
     };
     follow(&site).beside("the gateway", || site.gateway.log())

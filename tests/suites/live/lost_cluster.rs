@@ -1,6 +1,5 @@
 //! Follows `docs/runbooks/lost-cluster.md`. The copy lags, so the consumers' positions lie beyond its end.
 
-use super::faults::stopped_at;
 use super::ledger;
 use super::runbooks::{fail_over, replacements, wait_for_status};
 use crate::gateway_faults::rules::{require_future_ids, require_ids};
@@ -14,7 +13,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::process::Stdio;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_tests::gateway::Gateway;
+use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{Application, EVERYTHING, Family, Fleet, INPUT, Pace, Site};
@@ -30,7 +29,7 @@ const PACE: Pace = Pace { partitions: 2, interval_ms: 500 };
 
 #[test]
 fn no_consumer_skips_a_record_after_the_loss_of_the_old_cluster() -> anyhow::Result<()> {
-    // A killed broker can register again only after its session.
+    // A killed broker can register again only after its session. This test waits for the real lease.
     let Some(site) = Site::start(1, &["broker.session.timeout.ms=9000"], &[])? else { return Ok(()) };
     site.run(|site| {
         let (mut fleet, page) = (Fleet::start(site, PACE, &ROLES)?, page(site)?);
@@ -70,7 +69,7 @@ fn no_consumer_skips_a_record_after_the_loss_of_the_old_cluster() -> anyhow::Res
 
 #[test]
 fn gateways_that_were_lost_too_are_replaced_by_an_estimate() -> anyhow::Result<()> {
-    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
         let roles = [(Family::Java, "produce eager"), (Family::FranzGo, "produce")];
         let (mut fleet, page) = (Fleet::start(site, PACE, &roles)?, page(site)?);
@@ -93,7 +92,7 @@ fn gateways_that_were_lost_too_are_replaced_by_an_estimate() -> anyhow::Result<(
 
 #[test]
 fn the_clients_return_if_the_new_cluster_is_lost_after_a_switch() -> anyhow::Result<()> {
-    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
         let mut fleet = Fleet::start(
             site,
@@ -127,11 +126,11 @@ fn the_clients_return_if_the_new_cluster_is_lost_after_a_switch() -> anyhow::Res
 
 #[test]
 fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Result<()> {
-    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
         let (mut fleet, _) =
             (Fleet::start(site, PACE, &[(Family::Java, "produce eager")])?, replacements(site)?);
-        let (reader, (command, _)) = (Reader::start(site)?, stopped_at(site, "copy-rest")?);
+        let (reader, command) = (Reader::start(site)?, site.migrate_until("copy-rest")?);
         fleet.errors = Some(Vec::new());
         site.gateways.iter().try_for_each(|gateway| gateway.signal(Signal::STOP))?;
         command.signal(Signal::CONT)?;
@@ -153,7 +152,7 @@ fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Res
 
 #[test]
 fn neither_a_restart_nor_an_outdated_copy_of_the_rules_hides_anything() -> anyhow::Result<()> {
-    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
         let (mut fleet, page) = (Fleet::start(site, PACE, &[(Family::FranzGo, "produce")])?, page(site)?);
         drop(mirror(site, &fleet)?);

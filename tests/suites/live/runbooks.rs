@@ -1,6 +1,5 @@
 //! Causes the situations of `docs/runbooks/switch.md` under running applications, and follows it.
 
-use super::faults::stopped_at;
 use super::ledger::{self, Judge, Verdict};
 use crate::runbooks::page::{Page, run_shell};
 use anyhow::{Context as _, ensure};
@@ -9,6 +8,7 @@ use serde_json::{Value, json};
 use std::fs;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::browser::{Browser, Look};
+use verbatim_tests::gateway::Timings;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Pace, Site};
@@ -56,7 +56,10 @@ pub(super) fn wait_for_status(site: &Site, field: &str, expected: &Value) -> any
 
 #[test]
 fn a_switch_that_fails_or_hangs_is_seen_and_ended() -> anyhow::Result<()> {
-    let (Some(_), Some(site)) = (tools::find("curl")?, Site::start(1, &[], &[])?) else { return Ok(()) };
+    let (Some(_), Some(site)) = (tools::find("curl")?, Site::start_timed(Timings::Short, 1, &[], &[])?)
+    else {
+        return Ok(());
+    };
     site.run(|site| {
         let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &ROLES)?;
         let (page, mut judge) = (Page::read("runbooks/switch", &replacements(site)?)?, Judge::default());
@@ -96,7 +99,7 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
         &format!("--lost-records-max 1 --command-config {}", file.display()),
     )?;
     ensure!(refused.status.code() == Some(1) && refused.stderr.contains("refuses this login"), "{refused}");
-    drop(stopped_at(site, "copy-rest")?);
+    drop(site.migrate_until("copy-rest")?);
     wait_for_status(site, "last_attempt/outcome", &json!("fell-back"))?;
     fleet.wait_for_progress()?;
     for gateway in &site.gateways {
@@ -109,7 +112,7 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
 
 /// Gives the target up, and then lets it and the command return.
 fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()> {
-    let (command, _) = stopped_at(site, "announce")?;
+    let command = site.migrate_until("announce")?;
     site.clusters.new.kafka.freeze(1, true)?;
     command.signal(Signal::CONT)?;
     wait_for_status(site, "stage", &json!("promoting"))?;

@@ -3,6 +3,7 @@
 use super::mirror::Mirror;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use verbatim_tests::gateway::Timings;
 use verbatim_tests::kafka::STEADY;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::live::{APPLICATIONS, Pipeline, Site};
@@ -13,7 +14,9 @@ const SELECTION: &str = "--topics limited-.* --groups limited-.* --acls";
 
 #[test]
 fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
-    let Some(site) = Site::start(if soak() { 3 } else { 1 }, STEADY, STEADY)? else { return Ok(()) };
+    let Some(site) = Site::start_timed(Timings::Short, if soak() { 3 } else { 1 }, STEADY, STEADY)? else {
+        return Ok(());
+    };
     site.run(|site| {
         let folder = site.clusters.folder().to_owned();
         add_logins(site)?;
@@ -29,6 +32,7 @@ fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
         ] {
             move_wave(site, &mut pipeline, options, applications).with_context(|| mirror.log())?;
         }
+        ensure!(!mirror.log().contains("diverged"), mirror.log());
         // Weeks may pass between two waves.
         drop(mirror);
         for gateway in &mut site.gateways {
@@ -65,7 +69,9 @@ fn start_mirror(site: &Site) -> anyhow::Result<Mirror> {
 }
 
 fn migrate(site: &Site, options: &str) -> anyhow::Result<Migrating> {
-    Migrating::start(site.clusters.command(Mode::Direct, &format!("{SELECTION} --live {options}"))?)
+    Migrating::start(
+        site.timings.of(site.clusters.command(Mode::Direct, &format!("{SELECTION} --live {options}"))?),
+    )
 }
 
 fn the_plan_has_four_waves(site: &Site) -> anyhow::Result<()> {

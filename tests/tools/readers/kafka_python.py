@@ -26,7 +26,7 @@ def view(query: Query) -> View:
         found = [consumer.offsets_for_times({partition: time})[partition] for time in query.times]
         consumer.seek(partition, start)
         read = []
-        for _ in attempts():
+        for _ in attempts(lambda: vars(consumer._subscription.assignment[partition])):
             if (read[-1].offset if read else -1) >= query.last:
                 break
             read += consumer.poll(timeout_ms=100).get(partition, [])

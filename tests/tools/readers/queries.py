@@ -27,12 +27,12 @@ def record(offset: int, timestamp: int, key: bytes | None, value: bytes | None, 
     return [offset, timestamp, *digests, len(value or b""), repr(headers)]
 
 
-def attempts() -> Iterator[None]:
-    """Yields until the time for a partition is over, and then fails."""
+def attempts(state: Callable[[], object] = str) -> Iterator[None]:
+    """Yields until the time for a partition is over, and then fails with the state of the consumer."""
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         yield
-    raise TimeoutError("the consumer stalls")
+    raise TimeoutError(f"the consumer stalls {state()}".strip())
 
 
 def answer(view: Callable[[Query], View]) -> None:

@@ -56,9 +56,8 @@ impl Fault {
 
     /// Returns the kinds equally often, in random order. A foreign record comes last, because it ends its job.
     pub(super) fn sequence(count: usize, random: &mut Random) -> Vec<Self> {
-        let mut faults: Vec<Self> = Self::ALL.into_iter().cycle().take(count.max(Self::ALL.len())).collect();
+        let mut faults: Vec<Self> = Self::ALL.into_iter().cycle().take(count).collect();
         faults.sort_by_cached_key(|_| random.number());
-        faults.truncate(count);
         if let Some(at) = faults.iter().position(|fault| *fault == Self::ForeignRecord) {
             faults.swap(at, count - 1);
         }
