@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::segments;
 use anyhow::Context;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time limit for the log cleaner and retention.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -111,6 +111,9 @@ const ROUND: &str = "
     transact orders 1 {round} 6 commit till
 ";
 
+/// The `segment.ms` of the topic `compacted`.
+const SEGMENT_TIME: Duration = Duration::from_secs(5);
+
 impl EveryKind {
     /// Starts a broker that the test may change. The first call in a process, also of [`EveryKind::shared`], creates the
     /// data, which takes half a minute. The seed determines what the test adds. Returns `None` if Kafka is missing.
@@ -150,8 +153,13 @@ fn fill(kafka: &mut Kafka, maker: &mut Maker) -> anyhow::Result<()> {
     maker.run_all(CREATE)?;
     for round in 1..=4 {
         if round > 1 {
+            // A marker gets its delete horizon in a later pass of the cleaner than its records' removal. Each pass needs a new
+            // segment, and markers begin one by the broker's clock.
+            let next_segment = Instant::now() + SEGMENT_TIME;
+            crate::wait_for("cleaning", PATIENCE, || Ok(is_clean(kafka, "compacted", 2)?.then_some(())))?;
             kafka.stop(1)?;
             kafka.start_again(1)?;
+            std::thread::sleep(next_segment.saturating_duration_since(Instant::now()));
         }
         write_round(maker, round)?;
     }
