@@ -24,7 +24,8 @@ impl Trial {
     pub(super) fn stock_brokers_take_over(&mut self) -> anyhow::Result<()> {
         let home = Home::new()?;
         let source = home.start()?;
-        source.create_topic(LIVE, 1, &[])?;
+        // The records have old timestamps.
+        source.create_topic(LIVE, 1, &["retention.ms=-1"])?;
         let writer = Writer::start(source.address());
         let runtime = Runtime::new()?;
         let target = ClusterConfig::new([self.host.bootstrap()]);
@@ -71,7 +72,7 @@ impl Trial {
 
     /// Checks that `mirror --once` does not end before all replicas are in sync.
     fn a_finished_mirror_is_replicated(&self, source: &Host) -> anyhow::Result<()> {
-        source.create_topic(FINISHED, 3, &[])?;
+        source.create_topic(FINISHED, 3, &["retention.ms=-1"])?;
         Client::connect(source.address())?.produce((FINISHED, 0), None, &batch(0, -1, &["a", "b"])?)?;
         let mut mirror = Command::new(programs::verbatim()?);
         mirror.args(["mirror", "--once", "--topics", FINISHED]);
