@@ -35,7 +35,8 @@ describe() {
         # The API does not depend on the modules. Without the usual compiler, they are not built.
         export VERBATIM_WASM_COMPILER=distribution VERBATIM_WITHOUT_MODULES=1 RUSTC_BOOTSTRAP=1
         export RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow"
-        quickly doc --quiet --lib --no-deps --manifest-path "$1/Cargo.toml" --target-dir "$work/build" $selection
+        quickly doc --quiet --lib --no-deps --manifest-path "$1/Cargo.toml" --target-dir "$work/build" $selection &&
+            { [ -z "$rules" ] || quickly doc --quiet --lib --no-deps --manifest-path "$1/guest/json-schema/Cargo.toml" --target-dir "$work/build" $rules; }
     ) || fail "cannot document the libraries in $1"
     mv "$work/build/doc" "$2"
 }
@@ -73,15 +74,19 @@ git archive "$commit" | tar -x -C "$sources"
 # same features of their dependencies.
 git show "$commit:Cargo.toml" |
     sed -e "s/^version = .*/version = \"0.0.0-g$commit\"/" -e "s/^resolver = .*/$(grep '^resolver = ' Cargo.toml)/" >"$sources/Cargo.toml"
+[ ! -d "$sources/guest/json-schema" ] || sed -i "s/^version = .*/version = \"0.0.0-g$commit\"/" "$sources/guest/json-schema/Cargo.toml"
 
 # Selects the libraries and features of the release on both sides, so that cargo fails if one is missing today.
 libraries=
 selection=
+rules=
 for manifest in "$sources"/guest/Cargo.toml "$sources"/guest/*/Cargo.toml "$sources"/host/Cargo.toml "$sources"/host/*/Cargo.toml; do
     name=$(sed -n '/^name = /{s/.*"\(.*\)"/\1/p;q;}' "$manifest")
     # These two are parts of the command, and no libraries.
     case $name in verbatim-gateway | verbatim-switch) continue ;; esac
     libraries="$libraries $name"
+    # These two have a workspace of their own.
+    case $name in json-schema | schema-registry) rules="$rules --package $name" && continue ;; esac
     selection="$selection --package $name $(sed -n "/^\[features\]/,/^\[/s|^\([a-z0-9_-]*\) = .*|--features $name/\1|p" "$manifest")"
 done
 
