@@ -29,6 +29,10 @@ tests:
       - { series: 'verbatim_gateway_holds_total{instance="g", outcome="fell-back"}', values: 1x30 }
       - { series: 'verbatim_gateway_refusals_total{instance="g", module="m"}', values: 0x15 5x15 }
       - { series: 'verbatim_gateway_refused_connections_total{instance="g"}', values: 3x30 }
+      - { series: 'verbatim_gateway_failed_logins_total{instance="g"}', values: 3x30 }
+      - { series: 'verbatim_gateway_certificate_end_timestamp_seconds{instance="g"}', values: 700000x30 }
+      # A pod that was replaced.
+      - { series: 'verbatim_gateway_lease_seconds{instance="f"}', values: 29x5 stale }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: [] }
 
@@ -54,15 +58,22 @@ tests:
       - { series: 'verbatim_gateway_mirror_missing{instance="g"}', values: 0x17 1x13 }
       - { series: 'verbatim_gateway_copy_lag_seconds{instance="g"}', values: 0+5x30 }
       - { series: 'verbatim_gateway_misplaced_requests_total{instance="g"}', values: 0x17 1x13 }
+      - { series: 'verbatim_gateway_failed_handshakes_total{instance="g"}', values: 0x17 1x13 }
+      - { series: 'verbatim_gateway_failed_logins_total{instance="g"}', values: 0x17 1x13 }
+      - { series: 'verbatim_gateway_missing_logins_total{instance="g"}', values: 0x17 1x13 }
+      - { series: 'verbatim_gateway_certificate_end_timestamp_seconds{instance="g"}', values: 600000x30 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="ApplicationAtWrongCluster"}', value: 1 }
           - { labels: '{alertname="BrokerUnreachable"}', value: 1 }
+          - { labels: '{alertname="CertificateExpires"}', value: 1 }
           - { labels: '{alertname="FilesRunOut"}', value: 1 }
           - { labels: '{alertname="GatewayRefusesConnections"}', value: 1 }
           - { labels: '{alertname="GatewayStopped"}', value: 1 }
+          - { labels: '{alertname="HandshakesFail"}', value: 1 }
+          - { labels: '{alertname="LoginsFail"}', value: 1 }
           - { labels: '{alertname="MirrorLag"}', value: 1 }
           - { labels: '{alertname="MirrorStopped"}', value: 1 }
           - { labels: '{alertname="ModuleFails"}', value: 1 }
@@ -73,6 +84,7 @@ tests:
           - { labels: '{alertname="RuleRefuses"}', value: 1 }
           - { labels: '{alertname="SwitchFellBack"}', value: 1 }
           - { labels: '{alertname="SwitchHangs"}', value: 1 }
+          - { labels: '{alertname="UserLacksLogin"}', value: 1 }
           - { labels: '{alertname="VerbatimDown"}', value: 1 }
           - { labels: '{alertname="WaveLacksMirror"}', value: 1 }
           - { labels: '{alertname="WaveLags"}', value: 1 }
@@ -84,3 +96,15 @@ tests:
             exp_annotations:
               summary: "3 partitions of mirror eu are stopped: diverged"
               remedy: The status page lists them with reason and remedy.
+
+  - name: all pods have gone
+    interval: 1m
+    input_series:
+      - { series: 'up{job="verbatim", instance="g"}', values: 1x10 stale }
+      - { series: 'verbatim_gateway_lease_seconds{job="verbatim", instance="g"}', values: 29x10 stale }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="GatewaysAbsent"}', value: 1 }
+          - { labels: '{alertname="VerbatimAbsent"}', value: 1 }

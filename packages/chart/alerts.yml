@@ -11,6 +11,25 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           remedy: Start the host, gateway or mirror. Its log contains the reason why it ended.
 
+      # Prometheus has no target for a pod that has gone, so VerbatimDown does not fire for it.
+      - alert: VerbatimAbsent
+        expr: absent(up{job="verbatim"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus finds no host, gateway or mirror
+          remedy: Start the pods. If they run, check the PodMonitor or the scrape_configs.
+
+      - alert: GatewaysAbsent
+        expr: >-
+          count by (job, namespace) (max_over_time(verbatim_gateway_lease_seconds[1d]))
+          unless count by (job, namespace) (verbatim_gateway_lease_seconds)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: all gateways that ran within the last day have gone
+          remedy: Start them. If their clients have left, silence this alert for a day.
+
       - alert: ProblemsReported
         expr: verbatim_problems > 0
         for: 5m
@@ -143,3 +162,33 @@ groups:
         annotations:
           summary: "gateway {{ $labels.instance }} has refused connections because of a limit"
           remedy: Its log names the limit. Raise it, or add a gateway.
+
+      - alert: UserLacksLogin
+        expr: increase(verbatim_gateway_missing_logins_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "gateway {{ $labels.instance }} has refused a user for whom it has no file"
+          remedy: Its status page names the user. Add the file to the folder of logins.
+
+      # Java's clients do not repeat a refused login, so a single one counts.
+      - alert: LoginsFail
+        expr: increase(verbatim_gateway_failed_logins_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "gateway {{ $labels.instance }} has refused logins"
+          remedy: Its status page names the users, their hosts and the reasons.
+
+      - alert: HandshakesFail
+        expr: increase(verbatim_gateway_failed_handshakes_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "TLS handshakes with gateway {{ $labels.instance }} have failed"
+          remedy: Its status page names the hosts and the reasons.
+
+      # Lower this limit if your certificates are renewed later than a week before their end.
+      - alert: CertificateExpires
+        expr: verbatim_gateway_certificate_end_timestamp_seconds - time() < 7 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "a certificate in --{{ $labels.option }} of gateway {{ $labels.instance }} has expired, or will within a week"
+          remedy: Follow the runbook "Change a secret".

@@ -23,6 +23,9 @@ target:
   secret: ""
   loginsSecret: ""
 
+# Existing Secrets to which the properties refer, such as those of Strimzi. Each is mounted at /etc/verbatim/secrets/NAME.
+extraSecrets: []
+
 listener:
   # SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT. SSL alone admits every client, unless `secret` requires certificates.
   protocol: SASL_SSL
@@ -60,6 +63,8 @@ tlsRoute:
 metrics:
   # A Secret with tls.crt and tls.key, and for podMonitor ca.crt. Without it, metrics and status page are served only within the pod.
   tlsSecret: ""
+  # With local, only `kubectl port-forward` reaches the status page. With public, whoever can read the metrics does too.
+  statusPage: public
   # Objects for the Prometheus operator. serverName is a name in that certificate.
   podMonitor: false
   serverName: ""

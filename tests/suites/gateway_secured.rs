@@ -3,9 +3,10 @@
 mod cluster;
 mod files;
 mod logins;
-mod programs;
+pub(crate) mod programs;
 mod raw;
 mod rules;
+mod secrets;
 mod sessions;
 mod setup;
 mod start;
@@ -34,6 +35,8 @@ fn each_client_has_only_its_own_permissions() -> anyhow::Result<()> {
         ("certificates-at-the-cluster", Box::new(|| logins::certificates_at_the_cluster(cluster))),
         ("anonymous", Box::new(|| logins::anonymous(cluster, programs))),
         ("rotation", Box::new(|| files::rotation(cluster))),
+        ("own-password", Box::new(|| secrets::own_password(cluster))),
+        ("listener", Box::new(|| secrets::listener(cluster))),
         ("options", Box::new(|| start::options(cluster))),
     ];
     let others = in_lanes(SUITE, 3, parts);

@@ -12,6 +12,7 @@ mod ledger;
 mod libraries;
 mod lookups;
 mod lost_cluster;
+mod old_kafka;
 mod one_port;
 mod producers;
 pub(crate) mod raw;

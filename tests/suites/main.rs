@@ -58,6 +58,7 @@ mod module_test;
 mod no_compiler;
 mod normal_topic;
 mod packages;
+mod permissions;
 mod promote;
 mod reader;
 mod readme;

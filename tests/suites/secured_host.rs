@@ -3,6 +3,7 @@
 
 mod handshakes;
 
+use crate::gateway_secured::programs::old_python;
 use anyhow::{Context, ensure};
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,6 +11,17 @@ use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::client::{Client, with_brief_sessions};
 use verbatim_tests::secured_host::{ADMIN, PASSWORD, SESSION_MS, SecuredHost};
 use verbatim_tests::{BesideLog as _, tools};
+
+#[test]
+fn an_old_client_logs_in_without_headers() -> anyhow::Result<()> {
+    let Some(secured) = SecuredHost::start()? else { return Ok(()) };
+    let (address, authority) = (secured.address("SASL_SSL"), secured.file("ca.pem").display().to_string());
+    for password in [PASSWORD, "wrong"] {
+        let printed = old_python([&address, &authority, "SCRAM-SHA-512", ADMIN, password])?;
+        ensure!((printed.trim() == "refused") == (password == "wrong"), secured.host.log());
+    }
+    Ok(())
+}
 
 #[test]
 fn clients_are_identified_by_every_method() -> anyhow::Result<()> {

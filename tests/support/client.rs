@@ -302,7 +302,11 @@ impl Client {
         Ok(self.runtime.block_on(self.connection.call_raw(api, body))?)
     }
 
-    pub(crate) fn send<R: RequestBody>(
+    /// Sends a request in the highest common version of a range.
+    ///
+    /// # Errors
+    /// Fails if there is no response.
+    pub fn send<R: RequestBody>(
         &self,
         (least, most): (i16, i16),
         request: &R,

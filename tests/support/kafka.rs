@@ -30,7 +30,7 @@ use tempfile::TempDir;
 pub const STRONG: &str = "java=strong";
 
 /// A setting with which an idle controller writes no empty records, which each broker would have to apply.
-pub(crate) const QUIET: &str = "metadata.max.idle.interval.ms=0";
+pub const QUIET: &str = "metadata.max.idle.interval.ms=0";
 
 /// The time limit for starting and stopping a broker.
 const PATIENCE: Duration = Duration::from_secs(240);

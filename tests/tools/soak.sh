@@ -11,7 +11,7 @@ export VERBATIM_SOAK=1
 # suites PART: prints a pattern for the names of its suites. The part `host` has all others.
 suites() {
     case $1 in
-    migrate) echo 'migrate|runbooks' ;;
+    migrate) echo 'migrate|permissions|runbooks' ;;
     direct) echo 'direct[a-z_]*|membership' ;;
     mirror) echo 'mirror_[a-z]*|inventory|verify|reader|compaction|redact|promote' ;;
     sources) echo 'sources|secured|kerberos' ;;

@@ -72,6 +72,7 @@ pub use order::{Application, ChosenWave, Wave};
 pub use plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
+pub use verbatim_mirror::permissions::PermissionDifference;
 pub use wave_choice::{WaveChoice, WaveMember};
 
 /// A migration in one direction.

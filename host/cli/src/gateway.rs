@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
 use verbatim_admin::connect::{Side, reach};
-use verbatim_gateway::{Config, Gateway as Running};
+use verbatim_gateway::{Assurances, Config, Gateway as Running};
 use verbatim_modules::Modules;
 
 use super::budgets::Budgets;
@@ -46,6 +46,9 @@ pub(super) struct Gateway {
     /// For a fail-over without the reports of all gateways: the most records that one partition can have lost
     #[arg(long, value_name = "N", requires = "fail_over_from")]
     lost_records_max: Option<u32>,
+    /// For a fail-over: another server, such as an ingress, answers at the address of the lost cluster
+    #[arg(long, requires = "fail_over_from")]
+    address_reused: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -69,7 +72,13 @@ impl Gateway {
         if self.accept_lost_state {
             return super::block_on(recovery::accept_loss(&settings, output));
         } else if let Some(lost) = &self.fail_over_from {
-            let lost = (lost.as_str(), self.lost_records_max);
+            let lost = (
+                lost.as_str(),
+                Assurances {
+                    lost_records_max: self.lost_records_max,
+                    is_address_reused: self.address_reused,
+                },
+            );
             return super::block_on(recovery::fail_over(&settings, lost, self.dry_run, output));
         }
         modules.cache = super::module::cache().filter(|_| !self.dry_run);
@@ -93,7 +102,12 @@ async fn check(config: &Config, output: Output) -> anyhow::Result<()> {
         reach(&target.own, options::target_side()).await?;
     }
     let text = "the options are valid, and the gateway can log in; the logins of clients were not tried; nothing was changed";
-    output.write("checked", &serde_json::json!({ "started": false }), || text.to_owned())
+    let warnings = verbatim_gateway::warnings(config).await;
+    output.write("checked", &serde_json::json!({ "started": false, "warnings": warnings }), || {
+        Vec::from_iter(
+            [text.to_owned()].into_iter().chain(warnings.iter().map(|one| format!("warning: {one}"))),
+        )
+    })
 }
 
 /// The description that is printed after the start.

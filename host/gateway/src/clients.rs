@@ -1,13 +1,20 @@
 //! The clients that are connected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use verbatim_net::server::relay::Identity;
 use verbatim_switch::Client;
 
-/// The number of each client's connections, and its latest login.
-type All = BTreeMap<Client, (usize, Arc<Identity>)>;
+type All = BTreeMap<Client, Connected>;
+
+struct Connected {
+    connections: usize,
+    /// Its latest login.
+    identity: Arc<Identity>,
+    /// True if it commits offsets in transactions with librdkafka.
+    is_fragile: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct Clients(Mutex<All>);
@@ -18,13 +25,18 @@ pub(crate) struct Listing<'a>(&'a Clients, Client);
 impl Clients {
     pub(crate) fn add(&self, client: Client, identity: &Arc<Identity>) -> Listing<'_> {
         let mut all = self.lock();
-        let connections = all.get(&client).map_or(1, |(others, _)| others + 1);
-        all.insert(client.clone(), (connections, Arc::clone(identity)));
+        let (connections, is_fragile) =
+            all.get(&client).map_or((1, false), |known| (known.connections + 1, known.is_fragile));
+        all.insert(client.clone(), Connected { connections, identity: Arc::clone(identity), is_fragile });
         Listing(self, client)
     }
 
     pub(crate) fn all(&self) -> Vec<Client> {
         self.lock().keys().cloned().collect()
+    }
+
+    pub(crate) fn fragile_applications(&self) -> BTreeSet<String> {
+        self.lock().iter().filter(|(_, one)| one.is_fragile).map(|(client, _)| client.application()).collect()
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -35,7 +47,7 @@ impl Clients {
     pub(crate) fn identities(&self) -> BTreeMap<String, Arc<Identity>> {
         self.lock()
             .iter()
-            .map(|(client, (_, identity))| (client.principal.clone(), Arc::clone(identity)))
+            .map(|(client, Connected { identity, .. })| (client.principal.clone(), Arc::clone(identity)))
             .collect()
     }
 
@@ -44,11 +56,19 @@ impl Clients {
     }
 }
 
+impl Listing<'_> {
+    pub(crate) fn mark_fragile(&self) {
+        if let Some(one) = self.0.lock().get_mut(&self.1) {
+            one.is_fragile = true;
+        }
+    }
+}
+
 impl Drop for Listing<'_> {
     fn drop(&mut self) {
         let mut all = self.0.lock();
         match all.get_mut(&self.1) {
-            Some((connections @ 2.., _)) => *connections -= 1,
+            Some(Connected { connections: connections @ 2.., .. }) => *connections -= 1,
             _ => drop(all.remove(&self.1)),
         }
     }

@@ -7,14 +7,16 @@ mod hidden;
 mod responding;
 mod session;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
-use verbatim_net::server::relay::{Closed, Relay, Requests, Responses};
-use verbatim_net::server::{Event, RefusedBy, ScramKeys, ScramMechanism};
+use verbatim_net::server::relay::{Closed, Refused, Relay, Requests, Responses, UserKeys};
+use verbatim_net::server::{Event, RefusedBy, ScramMechanism};
 
 use self::forwarding::{End, Forwarder};
+use crate::passwords;
 use crate::shared::Shared;
 
 /// The time for which a broker may still answer the changes of a client that has gone. A quota can delay them.
@@ -55,8 +57,17 @@ impl Relay for Shared {
         result
     }
 
-    fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
-        self.bootstrap.logins.scram_keys(mechanism, user)
+    fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> UserKeys {
+        passwords::scram_keys(self, mechanism, user)
+    }
+
+    fn observe_refusal(&self, host: IpAddr, refused: Refused<'_>) {
+        let (counter, user, reason) = match &refused {
+            Refused::Handshake { reason } => (&self.counters.failed_handshakes, None, reason.as_str()),
+            Refused::Login { user, reason } => (&self.counters.failed_logins, *user, *reason),
+        };
+        counter.add(1);
+        self.refusals.add(user, host, &passwords::explained(self, user, reason));
     }
 
     fn observe(&self, event: Event) {

@@ -1,4 +1,4 @@
-//! Keeps a gateway in line with the deployments, the brokers and the files of logins.
+//! Keeps a gateway in line with the deployments and the brokers.
 
 mod loader;
 
@@ -106,26 +106,5 @@ pub(crate) async fn keep_storing_ports(shared: Arc<Shared>) {
             _ = side.site.write(&changes(table)).await;
         }
         sleep(INTERVAL).await;
-    }
-}
-
-pub(crate) async fn keep_reading_logins(shared: Arc<Shared>) {
-    let mut last = None;
-    loop {
-        sleep(INTERVAL).await;
-        let reader = Arc::clone(&shared);
-        let Ok(read) = tokio::task::spawn_blocking(move || {
-            Vec::from_iter(reader.sides().map(|side| side.logins.refresh()))
-        })
-        .await
-        else {
-            return;
-        };
-        let problem = read.into_iter().find_map(Result::err).map(|error| format!("{error:#}"));
-        if last.is_some() && problem.is_some() && last != problem {
-            tracing::warn!(problem, "the invalid logins have changed");
-        }
-        shared.problems.set("logins", problem.as_ref(), "Correct it. The gateway reads it again by itself.");
-        last = problem;
     }
 }

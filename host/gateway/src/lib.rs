@@ -2,6 +2,7 @@
 //! `verbatim`, and no library for other programs.
 //!
 //! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
+//! - `secrets` follows their files, `passwords` decides which are valid, and `refusals` remembers who was not let in.
 //! - `brokers` gives each broker a port or a host name, and `versions` decides which requests are offered.
 //! - `produce` applies the `rules`, which the `follower` takes from the `table` that all gateways of a cluster share.
 //! - `withheld` keeps clients from changing the topic of that table.
@@ -11,6 +12,7 @@
 
 mod broker_names;
 mod brokers;
+mod certificates;
 mod clients;
 mod config;
 mod connection;
@@ -24,15 +26,19 @@ mod field;
 mod follower;
 mod franz_go;
 mod leaders;
+mod librdkafka;
 mod logins;
 mod misplaced;
 mod monitor;
 mod parts;
+mod passwords;
 mod problems;
 mod produce;
 mod recovery;
+mod refusals;
 mod repeats;
 mod rules;
+mod secrets;
 mod shared;
 mod side;
 mod size_limits;
@@ -42,6 +48,7 @@ mod table;
 mod translation;
 mod upstream;
 mod versions;
+mod warnings;
 mod withheld;
 mod workers;
 
@@ -57,7 +64,7 @@ use verbatim_modules::{Modules, Topics};
 use verbatim_monitor::{Endpoint, Health, Site as _};
 use verbatim_net::server::{Server, Simulated};
 use verbatim_switch::Participant;
-pub use verbatim_switch::{FailedOver, Losses};
+pub use verbatim_switch::{Assurances, FailedOver, Losses};
 
 pub use broker_names::BrokerNames;
 use brokers::Brokers;
@@ -67,6 +74,7 @@ use follower::Follower;
 pub use logins::Logins;
 pub use recovery::{Recovered, accept_loss, fail_over};
 use shared::Shared;
+pub use warnings::warnings;
 use workers::Workers;
 
 /// The time for which a gateway tries to tell the others that it has ended.
@@ -89,7 +97,9 @@ impl Gateway {
     /// A port is in use, or the cluster or the topic of the gateways cannot be used.
     pub async fn start(config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
         let mut gateway = Self::serve(config, modules, None).await?;
-        gateway.following.spawn(follower::keep_reading_logins(Arc::clone(&gateway.shared)));
+        gateway.following.spawn(secrets::keep_reading(Arc::clone(&gateway.shared)));
+        gateway.following.spawn(passwords::keep_retiring(Arc::clone(&gateway.shared)));
+        gateway.following.spawn(warnings::log(Arc::clone(&gateway.shared)));
         gateway.following.spawn(standstills::keep_watching());
         Ok(gateway)
     }
@@ -117,7 +127,7 @@ impl Gateway {
         if let Some(clients) = simulated {
             server.serve_simulated(clients);
         }
-        let (metrics, protection) = (config.metrics.take(), config.listener.protection.clone());
+        let (metrics, protection) = (config.metrics.clone(), config.listener.protection.clone());
         let shared = Arc::new(Shared::new(config, brokers, modules));
         let mut endpoint = None;
         if let Some((address, protection)) = metrics {
@@ -217,7 +227,9 @@ impl Gateway {
     /// Stops reading requests, and passes on the responses to those in flight.
     pub async fn shutdown(mut self) {
         self.shared.is_serving.send_replace(false);
+        let has_fragile_clients = !self.shared.clients.fragile_applications().is_empty();
         drop(self.stop);
+        self.shared.last_connections.close(has_fragile_clients).await;
         _ = self.serving.await;
         self.following.shutdown().await;
         if !matches!(tokio::time::timeout(LEAVE_MAX, self.shared.switch.leave()).await, Ok(Ok(()))) {

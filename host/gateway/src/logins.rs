@@ -1,14 +1,16 @@
 //! Decides with which login a client reaches the cluster. It is never that of the gateway.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use verbatim_net::client::Security;
-use verbatim_net::server::relay::{DerivedKeys, Identity};
+use verbatim_net::client::{ClientProperties, PropertyError, Security};
+use verbatim_net::server::relay::{DerivedKeys, Identity, Password};
 use verbatim_net::server::{Principal, Protection, ScramKeys, ScramMechanism};
 
 const SUFFIX: &str = ".properties";
@@ -19,17 +21,20 @@ const RETRY: Duration = Duration::from_secs(30);
 pub struct Logins {
     /// The beginning of the names of this cluster's options.
     options: &'static str,
-    own: Security,
+    pub(crate) own: Security,
     folder: Option<PathBuf>,
     by_name: Mutex<Arc<BTreeMap<String, Arc<Login>>>>,
 }
 
 struct Login {
+    user: String,
+    file: PathBuf,
     /// The time and the size of its file.
     stamp: Option<(SystemTime, u64)>,
     security: Result<Security, String>,
     read: Instant,
     keys: DerivedKeys,
+    has_worked: AtomicBool,
 }
 
 impl Logins {
@@ -75,40 +80,56 @@ impl Logins {
         if !folder.exists() {
             *self.by_name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
         }
-        let files: Vec<PathBuf> = files.with_context(|| {
+        let files: BTreeSet<PathBuf> = files.with_context(|| {
             format!("cannot read the folder, {}logins=`{}`", self.options, folder.display())
         })?;
-        let known = self.all();
-        let read = BTreeMap::from_iter(files.iter().filter_map(|file| {
-            let name =
-                file.file_name()?.to_str()?.strip_suffix(SUFFIX).filter(|name| !name.starts_with('.'))?;
-            let stamp = fs::metadata(file).and_then(|file| Ok((file.modified()?, file.len()))).ok();
-            let same = known
-                .get(name)
-                .filter(|login| {
-                    login.stamp == stamp && (login.security.is_ok() || login.read.elapsed() < RETRY)
-                })
-                .cloned();
-            let new = || {
-                Arc::new(Login {
-                    stamp,
-                    security: self.security(file),
-                    read: Instant::now(),
-                    keys: DerivedKeys::default(),
-                })
-            };
-            Some((name.to_owned(), same.unwrap_or_else(new)))
-        }));
-        let invalid = Vec::from_iter(read.values().filter_map(|login| login.security.clone().err()));
+        let known =
+            BTreeMap::from_iter(self.all().values().map(|login| (login.file.clone(), Arc::clone(login))));
+        let (mut read, mut invalid) = (BTreeMap::new(), Vec::new());
+        for login in files.iter().filter_map(|file| self.current(file, known.get(file))) {
+            invalid.extend(login.security.clone().err());
+            invalid.extend(read.insert(login.user.clone(), Arc::clone(&login)).map(|other| {
+                format!(
+                    "{} has no effect, because {} is for the same user",
+                    other.file.display(),
+                    login.file.display()
+                )
+            }));
+        }
         *self.by_name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
         ensure!(invalid.is_empty(), invalid.join("; "));
         Ok(())
     }
 
-    fn security(&self, file: &Path) -> Result<Security, String> {
+    /// Returns the login in a file, unless its name is that of something else.
+    fn current(&self, file: &Path, known: Option<&Arc<Login>>) -> Option<Arc<Login>> {
+        let name = file.file_name()?.to_str()?.strip_suffix(SUFFIX).filter(|name| !name.starts_with('.'))?;
+        let stamp = fs::metadata(file).and_then(|file| Ok((file.modified()?, file.len()))).ok();
+        if known.is_some_and(|login| {
+            login.stamp == stamp && (login.security.is_ok() || login.read.elapsed() < RETRY)
+        }) {
+            return known.cloned();
+        }
+        let _file = tracing::warn_span!("read", file = %file.display()).entered();
+        let properties = ClientProperties::read(file);
+        let user = match &properties {
+            Ok(properties) => properties.gateway_user(),
+            Err(_) => known.map(|login| login.user.as_str()),
+        };
+        Some(Arc::new(Login {
+            user: user.unwrap_or(name).to_owned(),
+            file: file.to_owned(),
+            stamp,
+            security: self.checked(file, properties.and_then(|properties| properties.security())),
+            read: Instant::now(),
+            keys: DerivedKeys::default(),
+            has_worked: AtomicBool::new(false),
+        }))
+    }
+
+    fn checked(&self, file: &Path, read: Result<Security, PropertyError>) -> Result<Security, String> {
         let (shown, expected) = (file.display(), self.own.protocol());
-        let _file = tracing::warn_span!("read", file = %shown).entered();
-        match Security::read(file) {
+        match read {
             Ok(security) if security.protocol() == expected => Ok(security),
             Ok(security) if expected == "PLAINTEXT" => Err(format!(
                 "{shown} has security.protocol={}: give the gateway its own properties with the same in --{}command-config",
@@ -128,9 +149,9 @@ impl Logins {
         match self.all().get(name) {
             Some(login) => login.security.clone(),
             None if self.own.is_anonymous() => Ok(self.own.clone()),
-            None => client
-                .and_then(|client| client.presented_with(&self.own))
-                .ok_or_else(|| format!("the folder --{}logins has no file {name}{SUFFIX}", self.options)),
+            None => {
+                client.and_then(|client| client.presented_with(&self.own)).ok_or_else(|| self.lacks(name))
+            }
         }
     }
 
@@ -139,10 +160,37 @@ impl Logins {
         self.all().keys().cloned().collect()
     }
 
-    pub(crate) fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
+    pub(crate) fn has(&self, user: &str) -> bool {
+        self.all().contains_key(user)
+    }
+
+    pub(crate) fn note_success(&self, user: &str) {
+        self.all().get(user).inspect(|login| login.has_worked.store(true, Relaxed));
+    }
+
+    pub(crate) fn has_worked(&self, user: &str) -> bool {
+        self.all().get(user).is_some_and(|login| login.has_worked.load(Relaxed))
+    }
+
+    pub(crate) fn password(&self, user: &str) -> Option<Password> {
+        Password::of(self.all().get(user)?.security.as_ref().ok()?)
+    }
+
+    pub(crate) fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Result<ScramKeys, String> {
         let all = self.all();
-        let login = all.get(user)?;
-        login.keys.of(login.security.as_ref().ok()?, mechanism)
+        let login = all.get(user).ok_or_else(|| self.lacks(user))?;
+        let keys = Password::of(login.security.as_ref()?)
+            .and_then(|password| login.keys.of(mechanism, user, password));
+        keys.ok_or_else(|| format!("{} has no password", login.file.display()))
+    }
+
+    /// Returns the name of an option for this cluster.
+    pub(crate) fn option(&self, name: &str) -> String {
+        format!("{}{name}", self.options)
+    }
+
+    fn lacks(&self, user: &str) -> String {
+        format!("the folder --{}logins has no file {user:.255}{SUFFIX}", self.options)
     }
 
     fn all(&self) -> Arc<BTreeMap<String, Arc<Login>>> {

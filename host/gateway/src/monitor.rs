@@ -1,5 +1,6 @@
 //! The metrics, the health and the status page of a gateway.
 
+mod clients;
 mod metrics;
 mod waves;
 
@@ -19,6 +20,7 @@ const LISTED_MAX: usize = 200;
 impl Site for Shared {
     fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         metrics::write_traffic(self, out)?;
+        metrics::write_logins(self, out)?;
         metrics::write_switches(self, out)?;
         metrics::write_waves(self, out)?;
         verbatim_broker::metrics::write_process(out, None)?;
@@ -37,6 +39,7 @@ impl Site for Shared {
             );
             json!({ "topic": topic, "modules": modules })
         });
+        let (gateways, clients) = clients::shown(self);
         let content = json!({
             "address": self.brokers.bootstrap,
             "cluster": self.side(era).address(),
@@ -46,7 +49,11 @@ impl Site for Shared {
             "last_switch": route.last_switch(),
             "last_attempt": route.last_attempt(now_ms()),
             "order": self.target.is_some().then(|| waves::shown(era.site.waves())),
-            "clients": Listed::new(self.clients.all(), LISTED_MAX),
+            "gateways": Listed::new(gateways, LISTED_MAX),
+            "clients": clients,
+            "refused_clients": Listed::new(self.refusals.all(), LISTED_MAX),
+            "fragile_applications": self.clients.fragile_applications(),
+            "requests": self.counters.requests.get(),
             "connections": self.counters.connections(),
             "accepted_batches": self.counters.accepted.get(),
             "changed_batches": self.counters.changed.get(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use verbatim_switch::{FailOver, FailedOver, Site};
+use verbatim_switch::{Assurances, FailOver, FailedOver, Site};
 
 use crate::config::{Access, Config};
 use crate::side::own_config;
@@ -44,11 +44,11 @@ pub async fn accept_loss(config: &Config) -> anyhow::Result<Recovered> {
 pub async fn fail_over(
     [lost, survivor]: [&Access; 2],
     is_to_target: bool,
-    lost_records_max: Option<u32>,
+    assurances: Assurances,
     is_dry_run: bool,
 ) -> anyhow::Result<(Recovered, FailedOver, bool)> {
     let (lost, survivor) = (&open(lost), &open(survivor));
-    let command = FailOver { lost, survivor, is_to_target, lost_records_max, is_dry_run };
+    let command = FailOver { lost, survivor, is_to_target, assurances, is_dry_run };
     let result = command.run().await?;
     Ok((Recovered::at(survivor), result, !is_dry_run && command.is_followed().await))
 }

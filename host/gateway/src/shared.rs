@@ -6,16 +6,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use verbatim_modules::Modules;
 use verbatim_modules::forwarded::Admission;
-use verbatim_net::server;
+use verbatim_net::server::{self, Protection};
 use verbatim_switch::{Era, Participant};
 
 use crate::brokers::Brokers;
+use crate::certificates::{self, Certificate};
 use crate::clients::Clients;
 use crate::config::{Config, Role};
 use crate::continued::Continued;
 use crate::counters::Counters;
 use crate::detours::Detours;
+use crate::librdkafka::LastConnections;
 use crate::problems::Problems;
+use crate::refusals::Refusals;
 use crate::repeats::Repeats;
 use crate::rules::Rules;
 use crate::side::Side;
@@ -27,6 +30,8 @@ pub(crate) struct Shared {
     /// Names the gateway in the messages of commands.
     pub(crate) address: String,
     pub(crate) limits: server::Config,
+    pub(crate) listener: Protection,
+    metrics_listener: Option<Protection>,
     pub(crate) bootstrap: Side,
     pub(crate) target: Option<Side>,
     pub(crate) switch: Participant,
@@ -34,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) detours: Detours,
     pub(crate) brokers: Brokers,
     pub(crate) clients: Clients,
+    pub(crate) refusals: Refusals,
+    pub(crate) last_connections: LastConnections,
     pub(crate) modules: Arc<Modules>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) rules: watch::Sender<Arc<Rules>>,
@@ -60,6 +67,10 @@ impl Shared {
             ),
             address,
             limits: config.limits,
+            listener: config.listener.protection,
+            metrics_listener: config.metrics.map(|(_, protection)| protection),
+            refusals: Refusals::default(),
+            last_connections: LastConnections::default(),
             bootstrap,
             target,
             detours: Detours::default(),
@@ -91,6 +102,14 @@ impl Shared {
 
     pub(crate) fn sides(&self) -> impl Iterator<Item = &Side> {
         [&self.bootstrap].into_iter().chain(&self.target)
+    }
+
+    pub(crate) fn certificates(&self) -> Vec<Certificate> {
+        certificates::all(
+            &self.listener,
+            self.metrics_listener.as_ref(),
+            self.sides().map(|side| &side.logins),
+        )
     }
 
     /// Describes what clients notice of a gateway without a lease.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use tokio::time::{Instant, sleep, timeout};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_switch::{Era, Login, Presence, Supply, Troubles, timings};
+use verbatim_switch::{Era, Login, Presence, Stage, Supply, Troubles, timings};
 
 use crate::shared::Shared;
 use crate::side::Side;
@@ -88,7 +88,7 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
                 "The waves that have moved need it. Restore it, or run `verbatim gateway --fail-over-from` with its address."
             }
             None => {
-                "Clients do not need it, but a live migration does. Correct its options, or restart the gateway with only the cluster in use."
+                "Clients do not need it, but a live migration does. Correct its options, or restart the gateway with only the cluster in use, once all SCRAM clients have their passwords of that cluster."
             }
         };
         shared.problems.set("other cluster", problem, remedy);
@@ -98,9 +98,12 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
 
 /// Passes on what the switch must know of the gateway, and the other way round.
 pub(crate) async fn keep_describing(shared: Arc<Shared>) {
-    let mut switches = 0;
+    let (mut switches, mut served) = (0, Instant::now());
     loop {
-        report_troubles(&shared);
+        if shared.switch.gate.has_lease() {
+            served = Instant::now();
+        }
+        report_troubles(&shared, served.elapsed());
         report_supply(&shared);
         let eras = shared.switch.gate.eras();
         let era = &eras.rest;
@@ -108,13 +111,16 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
             shared.continued.keep_only(&eras);
             crate::misplaced::forget(&shared);
         }
-        if let Some(there) = shared.other_side(era) {
-            shared.switch.describe(presence(&shared, era, there));
+        shared.switch.describe(presence(&shared, era));
+        if shared.target.is_some() {
             let problems = shared.switch.problems().into_iter().reduce(|all, one| format!("{all}; {one}"));
-            let remedy = match era.number == 0 || eras.split.is_some() {
+            let remedy = match era.number == 0
+                || eras.split.is_some()
+                || shared.switch.gate.stage() != Stage::Serving
+            {
                 true => "Correct this before the cut-over. The gateway checks it again by itself.",
                 false => {
-                    "Only a further switch needs this. If none is planned, restart the gateway with only the cluster in use."
+                    "Only a further switch needs this. If none is planned, restart the gateway with only the cluster in use, once all SCRAM clients have their passwords of that cluster."
                 }
             };
             shared.problems.set("live migration", problems, remedy);
@@ -123,10 +129,12 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
     }
 }
 
-fn report_troubles(shared: &Shared) {
+fn report_troubles(shared: &Shared, without_lease: Duration) {
     let (problems, Troubles { failure, unregistered, unsettled, unsafe_topic, unserved_wave }) =
         (&shared.problems, shared.switch.troubles());
-    let obstacle = shared.switch.obstacle().filter(|_| *shared.is_serving.borrow());
+    // In each switch, a gateway is between two leases for a moment.
+    let may_be_switching = shared.target.is_some() && failure.is_none() && without_lease < SILENCE_MAX;
+    let obstacle = shared.switch.obstacle().filter(|_| *shared.is_serving.borrow() && !may_be_switching);
     let remedy = format!(
         "Restore the gateway's access to the topic {GATEWAYS_TOPIC} and, during a cut-over, to the copies. After 30 seconds without it, all writes stop."
     );
@@ -168,7 +176,15 @@ fn report_supply(shared: &Shared) {
     );
 }
 
-fn presence(shared: &Shared, era: &Era, there: &Side) -> Presence {
+fn presence(shared: &Shared, era: &Era) -> Presence {
+    let of_clients = Presence {
+        era: era.number,
+        clients: shared.clients.all(),
+        fragile_applications: shared.clients.fragile_applications(),
+        connections: shared.counters.connections(),
+        ..Presence::default()
+    };
+    let Some(there) = shared.other_side(era) else { return of_clients };
     let here = shared.side(era);
     let connected = shared.clients.identities();
     let names = BTreeSet::from_iter(here.logins.names().into_iter().chain(connected.keys().cloned()));
@@ -181,13 +197,11 @@ fn presence(shared: &Shared, era: &Era, there: &Side) -> Presence {
         format!("it has offered versions to clients before it knew those of {}; restart it", there.address())
     });
     Presence {
-        era: era.number,
-        clients: shared.clients.all(),
-        connections: shared.counters.connections(),
         logins: logins.collect(),
         problems: unfit
             .into_iter()
             .chain(shared.brokers.open_ports(there.role).err().map(|error| format!("{error:#}")))
             .collect(),
+        ..of_clients
     }
 }

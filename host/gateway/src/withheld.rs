@@ -32,6 +32,8 @@ pub(crate) const CHANGING: [ApiKey; 6] = [
 ];
 const OWN: &str = "this topic has the rules and the route of the gateways; change it directly at the cluster";
 const BY_ID: &str = "between the waves of a migration, gateways delete topics only by their names";
+/// The words of a broker.
+const DENIED: &str = "Authorization failed.";
 const REFUSED: i16 = ErrorCode::TopicAuthorizationFailed.number();
 pub(crate) const POLICY_VIOLATION: i16 = 44;
 pub(crate) const TOPIC: i8 = 2;
@@ -39,8 +41,8 @@ pub(crate) const TOPIC: i8 = 2;
 pub(crate) struct Protected<'a> {
     /// The id of the topic of the gateways.
     pub(crate) own_id: Uuid,
-    /// The missing topics that must not be created, each with the reason.
-    pub(crate) elsewhere: BTreeMap<String, String>,
+    /// The missing topics that must not be created, each with the reason, unless the client may not know of it.
+    pub(crate) elsewhere: BTreeMap<String, Option<String>>,
     /// Between the waves of a migration, returns the reason why a topic must not be changed.
     pub(crate) foreign: Option<Objection<'a>>,
 }
@@ -61,7 +63,12 @@ impl Protected<'_> {
     fn against_creation(&self, topic: &str) -> Option<Refusal> {
         match topic {
             GATEWAYS_TOPIC => Some((REFUSED, OWN.into())),
-            _ => Some((POLICY_VIOLATION, self.elsewhere.get(topic)?.clone().into())),
+            _ => Some(
+                self.elsewhere
+                    .get(topic)?
+                    .clone()
+                    .map_or((REFUSED, DENIED.into()), |reason| (POLICY_VIOLATION, reason.into())),
+            ),
         }
     }
 
@@ -129,9 +136,9 @@ fn of_metadata(request: &mut MetadataRequest, protected: &Protected<'_>) -> Opti
     let has_stayed = |name: &TopicName| protected.elsewhere.contains_key(name.as_str());
     let stayed = request.topics.as_mut()?.extract_if(.., |topic| topic.name.as_ref().is_some_and(has_stayed));
     let results = stayed.map(|topic| {
-        MetadataResponseTopic::default()
-            .with_name(topic.name)
-            .with_error_code(ErrorCode::UnknownTopicOrPartition.number())
+        let reason = topic.name.as_ref().and_then(|name| protected.elsewhere.get(name.as_str())?.as_ref());
+        let code = reason.map_or(REFUSED, |_| ErrorCode::UnknownTopicOrPartition.number());
+        MetadataResponseTopic::default().with_name(topic.name).with_error_code(code)
     });
     Some(MetadataResponse::default().with_topics(some(results)?).into())
 }

@@ -7,13 +7,7 @@ use verbatim_client::cluster::Cluster;
 use verbatim_client::cluster::ClusterError;
 use verbatim_protocol::error::ErrorCode;
 
-pub(crate) const EVERYONE: &str = "User:*";
-
-/// The name of all resources, and the address of all clients.
-pub(crate) const ANY: &str = "*";
-
-/// The operation that includes all others.
-pub(crate) const ALL: i8 = 2;
+pub(crate) use crate::authorizer::{ALL, ANY, EVERYONE};
 
 /// The maximum numbers of ACLs in one request, and of records that are written together.
 pub(crate) const CHANGES_MAX: usize = 500;

@@ -61,6 +61,8 @@ pub(crate) struct AtSource {
     pub(crate) gap: Option<Item>,
     /// Warnings about patterns.
     pub(crate) warnings: Vec<String>,
+    /// True if it certainly has no selected group.
+    pub(crate) is_empty: bool,
 }
 
 /// The selected groups at the target.
@@ -69,6 +71,14 @@ pub(crate) struct AtTarget {
     pub(crate) groups: ByGroup,
     /// The receipts by the id of their group.
     pub(crate) receipts: ByGroup,
+}
+
+/// The pattern for all groups. It is no mistake if there are none.
+pub(crate) const EVERY_GROUP: &str = ".*";
+
+/// Returns false if a list of groups may lack those that this user may not describe.
+pub(crate) async fn shows_all_groups(cluster: &Cluster) -> bool {
+    matches!(cluster.cluster_operations().await, Ok(Some(allowed)) if allowed & (1 << crate::authorizer::DESCRIBE) != 0)
 }
 
 /// Returns a client for requests about groups. It gives up early, because the callers repeat whole rounds.
@@ -226,7 +236,8 @@ impl AtSource {
         let names: BTreeSet<&str> =
             requested.iter().chain(target.selected(patterns)).map(String::as_str).collect();
         let groups = listing.fetch(source, &Vec::from_iter(names), &|_| false).await;
-        Self { requested, groups, gap: listing.gap("source", patterns), warnings }
+        let is_empty = requested.is_empty() && shows_all_groups(source).await;
+        Self { requested, groups, gap: listing.gap("source", patterns), warnings, is_empty }
     }
 
     /// Requests these groups again.

@@ -9,6 +9,7 @@
 //! - [`rename`]: renames topics at the target of a mirror.
 //! - [`verify`]: compares the topics of two clusters.
 
+mod authorizer;
 mod backoff;
 mod configs;
 mod denials;
@@ -25,6 +26,8 @@ pub mod mirror;
 pub mod mutant;
 mod old_formats;
 mod outages;
+#[doc(hidden)]
+pub mod permissions;
 pub mod rename;
 mod requests;
 pub mod selection;

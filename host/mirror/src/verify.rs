@@ -272,8 +272,13 @@ impl Verifier {
         notes.extend(groups.warnings.iter().cloned());
         let of_groups = groups.items();
         if groups.failures.iter().all(|item| item.name != crate::inventory::ALL) {
-            let patterns = Patterns::as_given(&shared.options.groups)
+            let mut patterns = Patterns::as_given(&shared.options.groups)
                 .unmatched(of_groups.iter().map(|item| item.name.as_str()));
+            if patterns == [crate::groups::EVERY_GROUP]
+                && crate::groups::shows_all_groups(&shared.source).await
+            {
+                patterns.clear();
+            }
             items.extend(unmatched(
                 Kind::Group,
                 &patterns,

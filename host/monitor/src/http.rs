@@ -31,7 +31,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use verbatim_net::server::Protection;
+use verbatim_net::server::{Protection, skip_proxy_header};
 
 use crate::site::{self, Health, MetricsSource, Program, Site};
 use crate::writer::Format;
@@ -143,8 +143,20 @@ fn make_room(oldest_first: &mut VecDeque<AbortHandle>) {
 }
 
 async fn serve(stream: TcpStream, protection: Protection, page: Page) {
-    let is_loopback = stream.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback());
-    let checks_name = is_loopback && !protection.protocol().is_encrypted();
+    match tokio::time::timeout(CONNECTION_TIME_MAX, answer(stream, protection, page)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%error, "a request for metrics failed"),
+        Err(_) => tracing::debug!("a request for metrics took too long"),
+    }
+}
+
+async fn answer(mut stream: TcpStream, protection: Protection, page: Page) -> std::io::Result<()> {
+    let (own, peer) = (stream.local_addr()?.ip().to_canonical(), stream.peer_addr()?.ip().to_canonical());
+    // Some load balancers send the header with their health checks too.
+    let is_proxied = skip_proxy_header(&mut stream).await?;
+    // A service mesh passes on connections from another loopback address.
+    let hides_page = protection.has_local_page() && (peer != own || is_proxied);
+    let checks_name = own.is_loopback() && !protection.protocol().is_encrypted();
     let service = service_fn(move |request: Request<Incoming>| {
         let page = page.clone();
         async move {
@@ -154,22 +166,20 @@ async fn serve(stream: TcpStream, protection: Protection, page: Page) {
                     let text = "open this address as localhost or by its IP address: other names can belong to a website\n";
                     plain(StatusCode::MISDIRECTED_REQUEST, text)
                 }
+                _ if hides_page && matches!(request.uri().path(), "/" | "/status.json") => {
+                    let text = "only the program's own machine may open the status page: forward the port from there\n";
+                    plain(StatusCode::FORBIDDEN, text)
+                }
                 _ => page.response(&request).await,
             })
         }
     });
     let mut http = http1::Builder::new();
     http.keep_alive(false).max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
-    let connection = async {
-        let (reader, writer, _) = protection.accept(stream).await?;
-        let stream = TokioIo::new(tokio::io::join(reader, writer));
-        http.serve_connection(stream, service).await.map_err(std::io::Error::other)
-    };
-    match tokio::time::timeout(CONNECTION_TIME_MAX, connection).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "a request for metrics failed"),
-        Err(_) => tracing::debug!("a request for metrics took too long"),
-    }
+    let (reader, writer, _) = protection.accept(stream).await?;
+    http.serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service)
+        .await
+        .map_err(std::io::Error::other)
 }
 
 /// Returns true if the name in a `Host` header cannot belong to a website: an IP address, localhost, or a name without

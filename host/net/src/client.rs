@@ -21,6 +21,7 @@ mod oauth;
 mod quoted;
 mod readings;
 mod registry;
+mod renewal;
 mod salting;
 mod sasl;
 mod scram;
@@ -448,9 +449,13 @@ async fn within<T>(
     timeout(waited, future).await.map_err(|_| ClientError::Timeout { what, waited })
 }
 
-/// Connects with either reading of a password.
+/// Connects with the current properties, and with either reading of their password.
 fn connect_with_either(address: String, config: ClientConfig) -> Boxed<'static, Connection> {
-    Box::pin(async move { readings::with_either(&config, |config| connect(address.clone(), config)).await })
+    Box::pin(async move {
+        let once = &|config| connect(address.clone(), config);
+        renewal::with_current(&config, |config| async move { readings::with_either(&config, once).await })
+            .await
+    })
 }
 
 /// Connects to a broker.

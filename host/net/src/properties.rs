@@ -95,6 +95,7 @@ pub(crate) struct Properties {
     providers: Providers,
     /// The full names of the properties that were used, also by listeners and mechanisms.
     used: Arc<Mutex<BTreeSet<String>>>,
+    file: Option<Arc<Path>>,
 }
 
 #[derive(Debug, Clone)]
@@ -109,7 +110,7 @@ struct Given {
 impl Properties {
     pub(crate) fn read(file: &Path) -> Result<Self, PropertyError> {
         let syntax::Readings { own, of_java } = syntax::read(file)?;
-        let mut properties = Self::new(own)?;
+        let mut properties = Self { file: Some(file.into()), ..Self::new(own)? };
         for (name, value) in of_java {
             properties.given.entry(name).and_modify(|given| given.former = Some(Secret(value)));
         }
@@ -131,13 +132,21 @@ impl Properties {
             }
         }
         let properties =
-            Self { values: BTreeMap::new(), given, providers, used: Arc::default() }.renewed()?;
+            Self { values: BTreeMap::new(), given, providers, used: Arc::default(), file: None }.renewed()?;
         for name in properties.values.keys().filter(|name| name.ends_with(JAAS)) {
             if let Ok(Module { mistake: Some(mistake), .. }) = properties.module(name) {
                 tracing::warn!(property = name, mistake, "a JAAS configuration is not valid");
             }
         }
         Ok(properties)
+    }
+
+    /// Returns the present content of their file, unless it is the same. A file that has gone, or a pipe, has not changed.
+    pub(crate) fn changed(&self) -> Result<Option<Self>, PropertyError> {
+        let Some(file) = self.file.as_deref().filter(|file| file.is_file()) else { return Ok(None) };
+        let now = BTreeMap::from_iter(syntax::read(file)?.own);
+        let is_same = now.iter().eq(self.given.iter().map(|(name, given)| (name, &given.value.0)));
+        (!is_same).then(|| Self::read(file)).transpose()
     }
 
     /// Returns other properties with these values, whose references are resolved already.

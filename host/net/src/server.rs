@@ -71,7 +71,7 @@ use self::limiter::{ConnectionLimiter, Ticket};
 use self::notices::Notices;
 pub use self::principal::Principal;
 #[doc(hidden)]
-pub use self::proxied::Balancers;
+pub use self::proxied::{Balancers, skip_proxy_header};
 pub use self::secured::{ListenerProperties, Protection, Protocol, ScramKeys, ScramMechanism};
 #[doc(hidden)]
 pub use self::stream::Simulated;
@@ -298,6 +298,8 @@ impl Server {
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared { balancers, ..Shared::new(config, budget, protections, service) });
         shared.limiter.replace_idle(replaced_after);
+        let mut issuers = JoinSet::new();
+        shared.protections.iter().for_each(|protection| protection.follow_issuer(&mut issuers));
         let (mut connections, mut turn) = (JoinSet::new(), 0);
         tokio::pin!(shutdown);
         loop {

@@ -9,6 +9,7 @@ mod refusal;
 mod stand_in;
 mod subject;
 mod trust;
+mod validity;
 pub(crate) mod wildcard;
 
 pub(crate) use self::algorithms::{
@@ -20,3 +21,4 @@ pub(crate) use self::protocols::Protocols;
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::subject::{distinguished_name, hexadecimal_name};
 pub(crate) use self::trust::Trust;
+pub use self::validity::Validity;

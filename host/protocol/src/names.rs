@@ -51,6 +51,12 @@ pub const RECEIPT_PREFIX: &str = "__verbatim.";
 /// Maximum number of names in a message. The others are only counted.
 pub const NAMED_MAX: usize = 3;
 
+/// Lists all names: `a, b, c, d`.
+#[doc(hidden)]
+pub fn all_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    Vec::from_iter(names.into_iter().map(|name| name.as_ref().to_owned())).join(", ")
+}
+
 /// Lists the first [`NAMED_MAX`] of `count` names and the number of others: `a, b, c and 47 more`.
 pub fn first_of(names: impl IntoIterator<Item = impl AsRef<str>>, count: usize) -> String {
     let mut first = String::new();

@@ -11,6 +11,7 @@ mod handing_over;
 mod holding;
 mod next_handover;
 mod obstacles;
+mod old_clusters;
 mod preparing;
 mod steps;
 mod suspending;
@@ -229,7 +230,7 @@ impl CutOver {
             // It has the progress of the groups.
             self.source.store.sync().await?;
         }
-        let ids = Vec::from_iter(self.home.used_by(&self.party, Resource::TransactionalId, 0));
+        let (of_versions, ids) = (self.check_versions().await?, self.moving_ids());
         let (mut survey, needs) =
             tokio::try_join!(Survey::read(leaving, scope, &ids), self.needs(route, scope))?;
         needs.iter().for_each(|needs| needs.restrict(&mut survey));
@@ -240,7 +241,7 @@ impl CutOver {
         let (ours, theirs) =
             tokio::join!(Abilities::read(&self.source, None), Abilities::read(&self.target, Some(&survey)));
         found.problems.extend(theirs.lacking(&ours, &survey, reports));
-        found.notes.extend(theirs.differences(&ours));
+        found.notes.extend(theirs.differences(&ours).into_iter().chain(of_versions));
         found.add_gateways(reports, self.other().id().await?, self.movement.is_some());
         let unsettled = leaving.eras.iter().flat_map(|era| era.unsettled());
         let moving = named(unsettled.map(|moved| &moved.group.id));

@@ -21,7 +21,7 @@ pub use self::losses::Losses;
 use self::reports::Reports;
 use crate::era::ERAS;
 use crate::handover::Handover;
-use crate::named;
+use crate::listed;
 use crate::party::Party;
 use crate::placement::{Cohort, Placement, applications_of, groups_of};
 use crate::producer_ids::ERA_MAX;
@@ -32,6 +32,7 @@ use crate::standby::{difference, with_origin};
 use crate::store::{Entry, pieces};
 use crate::timings::timings;
 
+const IF_REUSED: &str = "if another server answers in its place, such as an ingress, add --address-reused";
 const OVERTAKEN: &str = "another process has changed the route; repeat the command";
 
 pub struct FailOver<'a> {
@@ -39,9 +40,17 @@ pub struct FailOver<'a> {
     pub survivor: &'a Site,
     /// True if the survivor is the gateways' `--target`.
     pub is_to_target: bool,
-    /// The operator's limit for the records that a partition has lost, for gateways that cannot tell.
-    pub lost_records_max: Option<u32>,
+    pub assurances: Assurances,
     pub is_dry_run: bool,
+}
+
+/// What the operator knows, and the command cannot find out.
+#[derive(Clone, Copy, Debug)]
+pub struct Assurances {
+    /// The most records that a partition has lost, for gateways that cannot tell.
+    pub lost_records_max: Option<u32>,
+    /// True if another server, such as an ingress, answers at the address of the lost cluster.
+    pub is_address_reused: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,7 +81,10 @@ impl FailOver<'_> {
                 let is_unused = called.is_complete() && called.reports.is_empty()
                     || route.stage == Stage::Promoting && !route.attempt.party.moves_route();
                 if !is_unused {
-                    ensure!(called.is_complete() || self.lost_records_max.is_some(), called.refusal());
+                    ensure!(
+                        called.is_complete() || self.assurances.lost_records_max.is_some(),
+                        called.refusal()
+                    );
                     let waves = Some(&placement).filter(|_| has_waves && route.stage < Stage::Promoting);
                     return self.switch(&route, waves, &called).await.map(FailedOver::Switched);
                 }
@@ -104,16 +116,21 @@ impl FailOver<'_> {
 
     /// Fails unless the cluster is silent, or its topic of the gateways is offline. A refusal is a response too.
     async fn ensure_lost(&self) -> anyhow::Result<()> {
-        let (lost, address) = (self.lost, self.lost.address());
+        let (lost, address, is_reused) = (self.lost, self.lost.address(), self.assurances.is_address_reused);
         let answers = async {
             match lost.cluster.topics(Topics::Named(&[GATEWAYS_TOPIC.to_owned()])).await {
-                Err(error) if error.is_denied() || !error.is_temporary() => {
-                    bail!("{address} refuses this login, so it is not lost: {}", error.cause())
+                Err(error) if !is_reused && (error.is_denied() || !error.is_temporary()) => {
+                    bail!("{address} refuses this login, so it is not lost: {}; {IF_REUSED}", error.cause())
                 }
                 Err(_) => Ok(false),
-                Ok(found) => {
-                    Ok(found.is_empty() || lost.store.sync().await.is_ok() || lost.store.is_denied().await)
+                Ok(found) if found.is_empty() => {
+                    ensure!(
+                        is_reused,
+                        "{address} answers, so it is not lost, but it lacks the topic {GATEWAYS_TOPIC}; {IF_REUSED}"
+                    );
+                    Ok(false)
                 }
+                Ok(_) => Ok(lost.store.sync().await.is_ok() || lost.store.is_denied().await),
             }
         };
         ensure!(
@@ -175,7 +192,7 @@ impl FailOver<'_> {
         if self.is_dry_run {
             return Ok(losses);
         }
-        let unpromoted = named(&losses.unpromoted);
+        let unpromoted = listed(&losses.unpromoted);
         ensure!(
             unpromoted.is_none(),
             "these copies are not promoted: {}; run `verbatim promote --allow-missing-records` for them first",

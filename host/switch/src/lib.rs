@@ -32,6 +32,7 @@ mod movement;
 pub mod mutant;
 mod participant;
 mod party;
+mod passwords;
 mod permissions;
 mod placement;
 pub mod producer_ids;
@@ -51,6 +52,7 @@ mod test_hooks;
 mod timings;
 mod transactors;
 mod usage;
+mod versions;
 mod waves;
 
 pub use accesses::Operation;
@@ -61,12 +63,13 @@ pub use cut_over::{CutOver, Findings, Wish};
 pub use ends::Ends;
 pub use era::{Era, Settled};
 pub use eras::Eras;
-pub use fail_over::{FailOver, FailedOver, Losses};
+pub use fail_over::{Assurances, FailOver, FailedOver, Losses};
 pub use gate::{Effect, Gate, Pass, only_while};
 pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
 pub use handover::{Handover, Identity, Leader, Member, NextSequence, Transactor};
 pub use movement::{Choice, Movement};
 pub use participant::{Applied, ApplyRules, Holds, Login, Participant, Presence, Troubles};
+pub use report::Peer;
 pub use route::{Route, Stage, Summary};
 pub use settings::Settings;
 pub use site::Site;
@@ -79,6 +82,7 @@ pub use test_hooks::pause_point;
 pub use timings::timings;
 pub use transactors::PRODUCER_FENCED;
 pub use usage::{Membership, Resource, Usage};
+pub use versions::Shortcoming;
 pub use waves::{Application, Wave, Waves};
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -89,4 +93,9 @@ fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 fn named(names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| verbatim_protocol::names::first_of(&names, names.len()))
+}
+
+/// Names all of them, for a list on which the operator must act.
+fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
+    Some(verbatim_protocol::names::all_of(names)).filter(|all| !all.is_empty())
 }

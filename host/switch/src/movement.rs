@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 
 pub(crate) use self::demands::{Demands, Situation};
 use crate::accesses::OTHERS;
-use crate::named;
+use crate::listed;
 use crate::party::Party;
 use crate::placement::{Cohort, Placement, Return, applications_of};
 use crate::waves::Waves;
@@ -110,7 +110,7 @@ impl Situation {
                 )
             }
             Some(Choice::Named { applications, topics }) => {
-                let unknown = named(topics - &(&self.existing | &self.division.away));
+                let unknown = listed(topics - &(&self.existing | &self.division.away));
                 ensure!(
                     unknown.is_none(),
                     "--wave names the topic {}, which does not exist",

@@ -9,6 +9,7 @@ mod outage;
 mod registration;
 mod supply;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -33,7 +34,7 @@ use crate::era::Era;
 use crate::gate::Gate;
 use crate::handover::Handover;
 use crate::mutant::Mutant;
-use crate::report::Checked;
+use crate::report::{Checked, Peer};
 use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::supply::Supply;
@@ -74,6 +75,7 @@ pub struct Presence {
     /// The era in which the logins have their places.
     pub era: u16,
     pub clients: Vec<Client>,
+    pub fragile_applications: BTreeSet<String>,
     pub connections: u64,
     pub logins: Vec<Login>,
     /// Its own reasons against a switch, each with the remedy.
@@ -132,6 +134,10 @@ impl Participant {
 
     pub fn describe(&self, presence: Presence) {
         *lock(&self.presence) = presence;
+    }
+
+    pub fn peers(&self) -> Vec<Peer> {
+        self.gate.era().site.peers_of(&self.id.simple().to_string())
     }
 
     pub fn troubles(&self) -> Troubles {

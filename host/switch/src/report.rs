@@ -1,6 +1,6 @@
 //! What a gateway tells the command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,12 @@ pub(crate) struct Report {
     pub(crate) is_drained: bool,
     pub(crate) checked: Option<Checked>,
     pub(crate) clients: Vec<Client>,
+    /// Those that do not fit into the record.
+    #[serde(default)]
+    pub(crate) omitted_clients: usize,
+    /// The applications whose library needs a setting to survive the loss of a gateway.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) fragile_applications: BTreeSet<String>,
     #[serde(default)]
     pub(crate) level: u16,
     /// True if it cannot serve a wave of this step yet.
@@ -44,6 +50,14 @@ pub(crate) struct Report {
     /// Uses of topics below this offset have not been repeated for [`UNUSED`](crate::usage::UNUSED), by the gateway's own clock.
     #[serde(default)]
     pub(crate) unused_below: i64,
+}
+
+/// Another gateway that runs, as far as it has reported.
+#[derive(Debug)]
+pub struct Peer {
+    pub address: String,
+    pub clients: Vec<Client>,
+    pub omitted_clients: usize,
 }
 
 /// The result of a gateway's last look at the other cluster.
@@ -68,6 +82,7 @@ impl Report {
     /// Leaves out the clients of other applications, and their problems.
     pub(crate) fn restricted_to(mut self, party: &Party) -> Self {
         self.clients.retain(|client| party.has(&client.application()));
+        self.fragile_applications.retain(|name| party.has(name));
         if let Some(Checked { problems, of_logins, .. }) = &mut self.checked {
             of_logins.retain(|principal, _| !party.may_have_login(principal));
             problems.retain(|problem| !of_logins.values().any(|other| other == problem));
@@ -93,6 +108,20 @@ impl Site {
         let running =
             reports.into_iter().filter(|(_, report)| report.era == era && report.was_recent(last_ms));
         Ok(running.map(|(key, report)| (gateway_of(&key).to_owned(), report.address)).collect())
+    }
+
+    /// Returns the gateways that seem to run, except for the one with this id.
+    pub(crate) fn peers_of(&self, id: &str) -> Vec<Peer> {
+        let others = self.reports().unwrap_or_default().into_iter().filter(|(key, _)| gateway_of(key) != id);
+        let running =
+            others.filter(|(key, report)| report.is_recent() || self.store.age(key) < Some(timings().lease));
+        running
+            .map(|(_, Report { address, clients, omitted_clients, .. })| Peer {
+                address,
+                clients,
+                omitted_clients,
+            })
+            .collect()
     }
 
     /// Returns the reports by their keys.

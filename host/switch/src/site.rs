@@ -63,7 +63,7 @@ impl Site {
     pub(crate) fn with_address<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
         result.map_err(|error| match error {
             ClusterError::Unsupported(_) => {
-                anyhow!("a live migration needs Kafka 3.0 or later: {}: {error}", self.address())
+                anyhow!("a live migration needs Kafka 2.8 or later: {}: {error}", self.address())
             }
             _ => anyhow!("{}: {}", self.address(), error.cause()),
         })

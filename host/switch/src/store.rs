@@ -15,6 +15,7 @@
 //! | `era/ERA/placement/ATTEMPT/PIECE` | a piece of the placement of all waves after the switch to this era |
 //! | `era/ERA/complete` | the sign that a command has completed the return to this era |
 //! | `owner/TOPIC/1/TRY` | the register with the cluster of a topic that was created between two waves |
+//! | `era/ERA/retired/USER` | the sign that a password has changed here, so that the one of the former cluster is refused |
 //! | `era/ERA/lost/PIECE` | a piece of the [`Losses`](crate::Losses) of a fail-over |
 //! | `era/ERA/idle/ROUND/TRANSACTIONAL-ID` | a [`Transactor`](crate::Transactor) from before the hold |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |

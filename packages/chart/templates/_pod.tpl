@@ -67,6 +67,10 @@ volumes:
   - name: {{ $folder }}
     secret: { secretName: {{ $secret | quote }}, defaultMode: 288 }
   {{- end }}
+  {{- range $number, $secret := .Values.extraSecrets }}
+  - name: extra-{{ $number }}
+    secret: { secretName: {{ $secret | quote }}, defaultMode: 288 }
+  {{- end }}
 {{- end }}
 
 {{- define "verbatim.container" -}}
@@ -90,6 +94,9 @@ volumeMounts:
   {{- range $folder, $secret := include "verbatim.secrets" . | fromYaml }}
   - { name: {{ $folder }}, mountPath: /etc/verbatim/{{ $folder }}, readOnly: true }
   {{- end }}
+  {{- range $number, $secret := .Values.extraSecrets }}
+  - { name: extra-{{ $number }}, mountPath: /etc/verbatim/secrets/{{ $secret }}, readOnly: true }
+  {{- end }}
 {{- end }}
 
 {{/* Turns a dictionary into variables, and leaves out the empty ones. */}}
@@ -105,6 +112,7 @@ volumeMounts:
 metrics.properties: |
   ssl.certificate.location=/etc/verbatim/metrics/tls.crt
   ssl.key.location=/etc/verbatim/metrics/tls.key
+  verbatim.status.page={{ .Values.metrics.statusPage | default "public" }}
 {{- if not (or (include "verbatim.copies" .) .Values.listener.secret) }}
 listener.properties: |
   {{- if hasSuffix "SSL" .Values.listener.protocol }}

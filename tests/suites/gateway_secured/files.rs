@@ -8,7 +8,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 /// Repeats a check until the gateway has read its folder again.
-fn soon(check: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+pub(super) fn soon(check: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let begun = Instant::now();
     while let Err(error) = check() {
         ensure!(begun.elapsed() < PATIENCE / 4, error);
@@ -24,6 +24,8 @@ pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
         let (file, first, second) =
             (running.login_file("new"), cluster.scram("new", "shop"), cluster.scram("new", "audit"));
         running.refuses(&first)?;
+        running.reports("the folder --logins has no file new.properties")?;
+        ensure!(running.gateway.metric("verbatim_gateway_missing_logins_total")? == 1);
         fs::write(&file, cluster.plain("shop"))?;
         soon(|| running.admits(&first, "shop"))?;
         fs::write(&file, cluster.plain("audit"))?;
@@ -77,7 +79,9 @@ fn as_saved(running: &Running<'_>) -> anyhow::Result<()> {
     files.iter().try_for_each(|(name, bytes)| fs::write(running.login_file(name), bytes))?;
     // Kubernetes mounts secrets as links.
     std::os::unix::fs::symlink(cluster.file(&text)?, running.login_file("link"))?;
-    let mut names = files.iter().map(|(name, _)| *name).chain(["link"]);
+    // It refuses such a name for a file.
+    fs::write(running.login_file("any"), format!("{text}verbatim.user=till@example.org \r\n"))?;
+    let mut names = files.iter().map(|(name, _)| *name).chain(["link", "till@example.org"]);
     names.try_for_each(|name| soon(|| running.admits(&cluster.scram(name, "shop"), "shop")))
 }
 

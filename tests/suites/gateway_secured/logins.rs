@@ -1,7 +1,8 @@
 //! The rows of the manual's table of logins, and the clients that it leaves out.
 
 use super::cluster::{Cluster, SECRET};
-use super::programs::Programs;
+use super::files::soon;
+use super::programs::{Programs, old_python};
 use super::raw::Raw;
 use super::setup::{Running, Setup, is_disconnected};
 use anyhow::ensure;
@@ -29,6 +30,10 @@ pub(super) fn sasl(cluster: &Cluster, programs: &Programs) -> anyhow::Result<()>
             let properties = cluster.password(mechanism, name, name);
             running.admits(&properties, user)?;
             programs.java(running, &properties, user)?;
+            let address = running.gateway.bootstrap();
+            let topics =
+                old_python([&address, &cluster.path("ca.pem"), mechanism, name, &format!("{name}{SECRET}")])?;
+            ensure!(topics.contains(&format!("of-{user}")), topics);
             programs.librdkafka(running, &Programs::password(mechanism, name), user)?;
         }
         for (name, user) in [("till", "shop"), ("robot", "audit"), ("audit", "audit")] {
@@ -67,6 +72,21 @@ pub(super) fn refusals(cluster: &Cluster, programs: &Programs) -> anyhow::Result
         ] {
             running.refuses(&properties)?;
             running.reports(&format!("client User:{user}"))?;
+        }
+        soon(|| {
+            let count = running.gateway.metric("verbatim_gateway_failed_logins_total")?;
+            ensure!(count == 18, "{count} failed logins");
+            Ok(())
+        })?;
+        for user in ["stranger", "shop"] {
+            let login = [
+                &running.gateway.bootstrap(),
+                &cluster.path("ca.pem"),
+                "PLAIN",
+                user,
+                &format!("stranger{SECRET}"),
+            ];
+            ensure!(old_python(login)?.trim() == "refused");
         }
         programs.are_refused(running, "PLAIN", "stranger")?;
         programs.are_refused(running, "SCRAM-SHA-512", "audit")?;

@@ -2,10 +2,21 @@
 
 use super::cluster::SECRET;
 use super::setup::Running;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use std::process::Command;
 use verbatim_tests::run::{Output, run};
 use verbatim_tests::tools::{self, Tool};
+
+/// Logs in with kafka-python 2.0, given the address, the authority, the mechanism, the user and the password.
+pub(crate) fn old_python(login: [&str; 5]) -> anyhow::Result<String> {
+    let tool = tools::python("old_login.py")?.context("no Python")?;
+    let library = verbatim_tests::workspace().join("target/tools/readers/old");
+    run(
+        Command::new(tool.program()).arg("-S").args(tool.script()).args(login).env("PYTHONPATH", library),
+        b"",
+    )?
+    .success()
+}
 
 pub(super) struct Programs {
     pub(super) acls: Tool,

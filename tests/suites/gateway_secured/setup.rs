@@ -50,9 +50,14 @@ impl<'a> Setup<'a> {
             "--bootstrap-server",
             &cluster.kafka.listener(1, self.upstream)?.to_string(),
         ]);
-        command.args(["--command-config", &cluster.file(&self.own)?, "--listen", self.listen]);
+        let file = |option: &str, text: &str| {
+            fs::write(logins.path().join(option), text).map(|()| logins.path().join(option))
+        };
+        command.args(["--listen", self.listen, "--command-config"]).arg(file("command-config", &self.own)?);
         if self.listen.contains("SSL://") {
-            command.args(["--listener-config", &cluster.file(&(cluster.server() + &self.listener))?]);
+            command
+                .arg("--listener-config")
+                .arg(file("listener-config", &(cluster.server() + &self.listener))?);
         }
         for (name, text) in &self.logins {
             fs::write(logins.path().join(format!("{name}.properties")), text)?;
@@ -94,6 +99,11 @@ impl<'a> Setup<'a> {
 impl Running<'_> {
     pub(super) fn login_file(&self, name: &str) -> PathBuf {
         self.logins.path().join(format!("{name}.properties"))
+    }
+
+    /// Returns the file of `--command-config` or `--listener-config`.
+    pub(super) fn file_of(&self, option: &str) -> PathBuf {
+        self.logins.path().join(option)
     }
 
     pub(super) fn security(&self, properties: &str) -> anyhow::Result<Security> {

@@ -44,5 +44,6 @@ fn follow(Plain { gateway, clusters: [old, new], .. }: &Plain) -> anyhow::Result
     })?;
     has_printed("0 {\"id\": 1}\n1 {\"id\": 2}\n")?;
     ensure!(run_shell(&format!("echo '{{}}' | kcat -P -b {address} -t orders"))?.success().is_err());
+    ensure!(!gateway.log().contains("a problem has begun"), "a healthy switch has caused a warning");
     Ok(())
 }

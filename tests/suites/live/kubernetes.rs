@@ -82,9 +82,15 @@ impl Scene {
             fs::copy(cluster.properties(User::Admin), folder.join(format!("{name}.properties")))?;
             fs::copy(authority.file(), folder.join(format!("{name}-ca.pem")))?;
         }
-        let [values, job, metrics] = page.blocks("yaml")?;
-        let route = "tlsRoute: { parentRefs: [{ name: edge, sectionName: kafka }] }\n";
-        fs::write(folder.join("values.yaml"), values + &metrics + route)?;
+        let [login] = page.blocks("properties")?;
+        let reference = login.lines().find(|line| line.starts_with("sasl.jaas")).context("no login")?;
+        let plain = fs::read_to_string(clusters.old.properties(User::Limited))?;
+        let (plain, module) = plain.split_once("sasl.jaas.config=").context("no module")?;
+        fs::write(folder.join("logins/old/limited.properties"), [plain, reference].concat())?;
+        fs::write(folder.join("sasl.jaas.config"), module)?;
+        let [values, secrets, job, metrics] = page.blocks("yaml")?;
+        let route = "tlsRoute: { parentRefs: [{ name: edge, sectionName: kafka }] }\nenabled: true\n";
+        fs::write(folder.join("values.yaml"), values + &secrets + &metrics + route)?;
         fs::write(folder.join("job.yaml"), job)?;
         clusters.old.run(&format!("create {TOPIC} 1 1\ncommit limited-billing {TOPIC} 0 0"))?;
         Ok(Self { api: Api::start(folder)?, clusters, authority, page, port: free_ports()?.port() })
@@ -118,7 +124,9 @@ impl Scene {
     fn install(&self) -> anyhow::Result<()> {
         let [secrets, install] = self.page.section("Start gateways")?.blocks("sh")?;
         let installed = self.api.run(&format!(
-            "{secrets}kubectl create secret tls metrics-tls --cert tls.crt --key tls.key\n{install}"
+            "{secrets}kubectl create secret tls metrics-tls --cert tls.crt --key tls.key\n\
+             kubectl create secret generic shop --from-file sasl.jaas.config\n\
+             kubectl create secret generic old-cluster-ca-cert --from-file ca.crt=old-ca.pem\n{install}"
         ))?;
         ensure!(installed.status.success() && !installed.stderr.contains("arning"), "{installed}");
         for (object, pointer, expected) in [

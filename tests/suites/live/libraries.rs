@@ -16,7 +16,7 @@ use verbatim_tests::{BesideLog as _, announce, bench, soak, tools, wait_for};
 /// The programs of `tools/defaults`.
 const LIBRARIES: [&str; 7] =
     ["sarama", "kafka-go", "kafkajs", "kafka-python-2.0", "kafka-python", "aiokafka", "java-2.4"];
-const PARTITIONS: i32 = 4;
+pub(super) const PARTITIONS: i32 = 4;
 
 #[test]
 fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ fn lines(application: &Application, kind: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// Waits for further records of all partitions.
-fn wait_for_progress(application: &Application) -> anyhow::Result<()> {
+pub(super) fn wait_for_progress(application: &Application) -> anyhow::Result<()> {
     let before = lines(application, "read")?.len();
     let waited = wait_for("records", PATIENCE, || {
         let errors = lines(application, "error")?;
@@ -75,7 +75,7 @@ fn wait_for_progress(application: &Application) -> anyhow::Result<()> {
 }
 
 /// Checks that the only member of its group has read each record once and in order, without an error.
-fn check(application: &Application) -> anyhow::Result<()> {
+pub(super) fn check(application: &Application) -> anyhow::Result<()> {
     let name = application.name;
     let (written, read) = wait_for(&format!("last records of {name}"), PATIENCE, || {
         let (written, read) = (lines(application, "wrote")?.pop(), lines(application, "read")?);

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::{Gateway, Timings};
+use verbatim_tests::host::Home;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{Application, EVERYTHING, Family, Fleet, INPUT, Pace, Site};
@@ -35,8 +36,13 @@ fn no_consumer_skips_a_record_after_the_loss_of_the_old_cluster() -> anyhow::Res
         let (mut fleet, page) = (Fleet::start(site, PACE, &ROLES)?, page(site)?);
         let reader = lose_old_cluster(site, &mut fleet)?;
         let planned = page.section("1. See what is lost")?.follow()?;
-        let refused = fail_over(site, site.clusters.old.bootstrap(), "")?;
-        ensure!(refused.status.code() == Some(1) && refused.stderr.contains("are not promoted"), "{refused}");
+        let other_server =
+            Home::new()?.arguments(&["--metrics-listen", site.clusters.old.bootstrap()]).start()?;
+        for (options, next) in [("", "add --address-reused"), ("--address-reused", "are not promoted")] {
+            let refused = fail_over(site, site.clusters.old.bootstrap(), options)?;
+            ensure!(refused.status.code() == Some(1) && refused.stderr.contains(next), "{refused}");
+        }
+        drop(other_server);
         page.section("2. Promote the copies")?.follow()?;
         let printed = page.section("3. Fail over")?.follow()?;
         ensure!(printed.lines().take(3).eq(planned.lines().take(3)), "{planned}{printed}");

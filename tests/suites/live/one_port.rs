@@ -1,5 +1,8 @@
 //! The set-up of `docs/operate/one-port.md`: clients run through HAProxy while everything behind it changes.
 
+mod secrets;
+
+use self::secrets::USERS;
 use super::ledger;
 use super::round_trips::UNREPLICATED;
 use super::runbooks::replacements;
@@ -19,7 +22,7 @@ use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::kafka::STEADY;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{Family, Fleet, INPUT, Pace, Site};
-use verbatim_tests::run::Killed;
+use verbatim_tests::run::{Killed, Output};
 use verbatim_tests::{programs, responses, tools, wait_for};
 
 const ROLES: [(Family, &str); 3] = [
@@ -33,27 +36,26 @@ const ADDED_BROKER: i32 = 9;
 
 #[test]
 fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
-    let (Some(haproxy), Some(_), Some(_)) =
+    let (Some(_), Some(_), Some(_)) =
         (tools::find("haproxy")?, tools::find("openssl")?, tools::find("curl")?)
     else {
         return Ok(());
     };
-    let settings = [STEADY, &UNREPLICATED].concat();
+    let settings = [STEADY, &UNREPLICATED, &secrets::SETTINGS].concat();
     let Some(site) = Site::start(3, &[&settings[..], &["4:node.id=9"]].concat(), &settings)? else {
         return Ok(());
     };
     site.run(|site| {
         let (authority, port) = (Authority::create(site.clusters.folder())?, free_ports()?.port());
+        secrets::create(site)?;
+        site.clusters.old.run("create forbidden 1 1")?;
         let configuration = set_up(site, port)?;
-        let mut haproxy = Command::new(haproxy.program());
-        haproxy
-            .args(["-db", "-f", &configuration])
-            .stderr(File::create(site.clusters.folder().join("haproxy.log"))?);
-        let _haproxy = Killed(haproxy.spawn()?);
-        wait_for("start of HAProxy", PATIENCE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))?;
         (site.bootstrap, site.variables) = (format!("bootstrap.{DOMAIN}:{port}"), authority.variables());
+        clients_reach_gateways_that_are_not_ready(site, &authority, &configuration, port)?;
+        let _haproxy = start_balancer(site, &configuration, port)?;
 
-        let fleet = &mut Fleet::start(site, Pace { partitions: 3, interval_ms: 500 }, &ROLES)?;
+        let fleet = &mut Fleet::start(site, Pace { partitions: 3, interval_ms: 1_000 }, &ROLES)?;
+        secrets::change_before_switch(site, fleet, &authority)?;
         let assignments =
             |fleet: &Fleet| Vec::from_iter(fleet.applications.values().map(|one| one.assignments));
         let before = assignments(fleet);
@@ -66,20 +68,94 @@ fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
         }
         ensure!(assignments(fleet) == before, "a group has rebalanced");
         unknown_names_are_logged(site, &authority, port)?;
-        let clients = Value::from(site.status("clients")?).to_string();
-        ensure!(clients.contains(r#""host":"127.0.0.1""#) && !clients.contains(BALANCER), clients);
-        let switched = site.switch("")?;
-        switched.says(&[r#""host":"127.0.0.1""#])?.never_says(&[BALANCER])?;
-        fleet.wait_for_progress().context("after the switch")?;
+        each_page_has_all_clients(site, fleet)?;
+        switch(site, fleet)?;
+        let forbidden = list(site, &authority, "bootstrap", (USERS[1], "secret"), "-m 60 -t forbidden")?;
+        ensure!(forbidden.stdout.contains("Topic authorization failed"), "{forbidden}");
+        renew(site, &authority, port)?;
+        secrets::change_after_switch(site, fleet, &authority)?;
         for gateway in &site.gateways {
             let log = gateway.log();
-            ensure!(!log.contains("no server name") && !log.contains("PROXY"), log);
+            ensure!(["no server name", "PROXY", "forbidden"].iter().all(|text| !log.contains(text)), log);
         }
-        ledger::check(site, fleet)
+        ledger::check(site, fleet)?;
+        site.gateways.iter_mut().try_for_each(Gateway::kill)?;
+        site.gateways[0].start_again()?;
+        secrets::keeps_its_last_password(site, &authority)
     })
 }
 
-/// Replaces the gateways by those of the page. Returns the file with HAProxy's configuration.
+fn start_balancer(site: &Site, configuration: &str, port: u16) -> anyhow::Result<Killed> {
+    let (file, program) =
+        (site.clusters.folder().join("haproxy.cfg"), tools::find("haproxy")?.context("no HAProxy")?);
+    fs::write(&file, configuration)?;
+    let log = File::create(file.with_extension("log"))?;
+    let started = Killed(Command::new(program.program()).args(["-db", "-f"]).arg(file).stderr(log).spawn()?);
+    wait_for("start of HAProxy", PATIENCE, || Ok(TcpStream::connect(("127.0.0.1", port)).ok()))
+        .map(|_| started)
+}
+
+/// Lets all checks fail, as in an outage of the cluster. franz-go gives up if the balancer then closes its connections.
+fn clients_reach_gateways_that_are_not_ready(
+    site: &Site,
+    authority: &Authority,
+    configuration: &str,
+    port: u16,
+) -> anyhow::Result<()> {
+    let _haproxy = start_balancer(site, &configuration.replace("/readyz", "/failing"), port)?;
+    let log = site.clusters.folder().join("haproxy.log");
+    wait_for("failed checks", PATIENCE, || {
+        Ok((fs::read_to_string(&log)?.matches("is DOWN").count() >= 2).then_some(()))
+    })?;
+    list(site, authority, "bootstrap", (USERS[0], "secret"), "-m 60")?.success().map(drop)
+}
+
+/// Checks too that other machines get only the metrics and the health, with or without a PROXY header.
+fn each_page_has_all_clients(site: &Site, fleet: &Fleet) -> anyhow::Result<()> {
+    let instances = fleet.instances(|_| true);
+    let has_all = |page: &Value| instances.iter().all(|one| page.to_string().contains(&format!("\"{one}\"")));
+    wait_for("all clients on each page", PATIENCE, || {
+        Ok(site.status("clients")?.iter().all(has_all).then_some(()))
+    })?;
+    let clients = Value::from(site.status("clients")?).to_string();
+    ensure!(clients.contains(r#""host":"127.0.0.1""#) && !clients.contains(BALANCER), clients);
+    let address = site.gateways[0].metrics_address()?;
+    for way in [format!("--interface {BALANCER}"), "--haproxy-protocol".to_owned()] {
+        for (path, status) in [("", 403), ("status.json", 403), ("metrics", 200), ("readyz", 200)] {
+            let head = run_shell(&format!("curl -skI --noproxy '*' {way} https://{address}/{path}"))?;
+            ensure!(head.stdout.starts_with(&format!("HTTP/1.1 {status}")), "{head}");
+        }
+    }
+    Ok(())
+}
+
+fn switch(site: &mut Site, fleet: &mut Fleet) -> anyhow::Result<()> {
+    let switched = site.switch("")?;
+    let fragile = format!("{}; give their producers metadata.recovery.strategy=none", USERS[1]);
+    switched.says(&[r#""host":"127.0.0.1""#, &fragile])?.never_says(&[BALANCER, "permissions at"])?;
+    fleet.wait_for_progress().context("after the switch")
+}
+
+/// Lists the brokers through the balancer.
+fn list(
+    site: &Site,
+    authority: &Authority,
+    host: &str,
+    (user, password): (&str, &str),
+    options: &str,
+) -> anyhow::Result<Output> {
+    let variables = String::from_iter(
+        authority.variables().iter().map(|(name, value)| format!("{name}={} ", value.display())),
+    );
+    run_shell(&format!(
+        "{variables} kcat -L -b {} -X security.protocol=SASL_SSL -X ssl.ca.location={} \
+         -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username={user} -X sasl.password={password} {options}",
+        site.bootstrap.replace("bootstrap", host),
+        authority.file().display()
+    ))
+}
+
+/// Replaces the gateways by those of the page. Returns HAProxy's configuration.
 fn set_up(site: &mut Site, port: u16) -> anyhow::Result<String> {
     let folder = site.clusters.folder().to_owned();
     let own = [
@@ -88,13 +164,10 @@ fn set_up(site: &mut Site, port: u16) -> anyhow::Result<String> {
         ("10.0.0.2", BALANCER.to_owned()),
     ];
     let page = Page::read("operate/one-port", &[&own[..], &replacements(site)?].concat())?;
-    let ([listener], [options], [mut balancer]) =
+    let ([listener, metrics], [options], [mut balancer]) =
         (page.blocks("properties")?, page.blocks("toml")?, page.blocks("haproxy")?);
-    // The applications of the tests log in with PLAIN.
-    let (certificate, logins) =
-        (listener.split("sasl.").next().unwrap_or_default(), folder.join("listener.properties"));
-    fs::write(&logins, certificate.to_owned() + &fs::read_to_string(&logins)?)?;
-    fs::write(folder.join("metrics.properties"), certificate)?;
+    fs::write(folder.join("listener.properties"), listener)?;
+    fs::write(folder.join("metrics.properties"), metrics)?;
     for (number, gateway) in site.gateways.iter_mut().enumerate() {
         let (listen, metrics, file) =
             (free_ports()?, free_ports()?, folder.join(format!("gateway-{number}.toml")));
@@ -104,8 +177,10 @@ fn set_up(site: &mut Site, port: u16) -> anyhow::Result<String> {
                 .replace("0.0.0.0:9192", &listen.to_string())
                 .replace("0.0.0.0:9404", &metrics.to_string()),
         )?;
-        let server = format!("{listen} port {} source {BALANCER}", metrics.port());
-        balancer = balancer.replace(&format!("10.0.0.{}:9192 port 9404", 7 + number), &server);
+        let machine = format!("10.0.0.{}:9192", 7 + number);
+        balancer =
+            balancer.replace(&format!("{machine} port 9404"), &format!("{machine} port {}", metrics.port()));
+        balancer = balancer.replace(&machine, &format!("{listen} source {BALANCER}"));
         let mut command = Command::new(programs::verbatim()?);
         command.arg("gateway").arg("--config-file").arg(file);
         gateway.stop()?;
@@ -115,9 +190,7 @@ fn set_up(site: &mut Site, port: u16) -> anyhow::Result<String> {
         ensure!(TcpStream::connect(next).is_err(), "a broker has its own port");
     }
     ensure!(!balancer.contains("10.0.0.") && balancer.contains("bind :9192"), balancer);
-    let file = folder.join("haproxy.cfg");
-    fs::write(&file, balancer.replace("bind :9192", &format!("bind 127.0.0.1:{port}")))?;
-    Ok(file.display().to_string())
+    Ok(balancer.replace("bind :9192", &format!("bind 127.0.0.1:{port}")))
 }
 
 /// Adds a broker whose id neither cluster has, and lets it lead a partition.
@@ -174,15 +247,7 @@ fn restart(site: &mut Site, number: usize) -> anyhow::Result<()> {
 }
 
 fn unknown_names_are_logged(site: &Site, authority: &Authority, port: u16) -> anyhow::Result<()> {
-    let variables = String::from_iter(
-        authority.variables().iter().map(|(name, value)| format!("{name}={} ", value.display())),
-    );
-    let listed = run_shell(&format!(
-        "{variables} kcat -L -b alias.{DOMAIN}:{port} -X security.protocol=SASL_SSL -X ssl.ca.location={} \
-         -X sasl.mechanism=PLAIN -X sasl.username=limited -X sasl.password=secret -m 60",
-        authority.file().display()
-    ))?;
-    let listed = listed.success()?;
+    let listed = list(site, authority, "alias", (USERS[1], "secret"), "-m 60")?.success()?;
     ensure!(listed.contains(&format!("broker {ADDED_BROKER} at b{ADDED_BROKER}.{DOMAIN}:{port}")), listed);
     authority.is_presented(port, "b77")?;
     for parts in [["is served as at the bootstrap address", "alias"], ["the cluster has no broker 77", "b77"]]

@@ -14,6 +14,7 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::{Home, free_address};
+use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::run::{Killed, run};
 use verbatim_tests::{programs, tools, wait_for, workspace};
 
@@ -39,11 +40,17 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
     mirror.args(["mirror", "--source", &source.bootstrap(), "--target", &host.bootstrap()]);
     mirror.args(["--topics", "orders", "--metrics-listen", &of_mirror]);
     let _mirror = start(&mut mirror)?;
-    let gateway = Gateway::start(&source.bootstrap(), &[])?;
+    let folder = TempDir::new()?;
+    make_authority(folder.path())?;
+    let listener = format!("{}/listener.properties", folder.path().display());
+    fs::write(&listener, format!("ssl.keystore.location={}/server.pem", folder.path().display()))?;
+    let gateway = Gateway::start(
+        &source.bootstrap(),
+        &["--listen", "SSL://127.0.0.1:0", "--listener-config", &listener],
+    )?;
     require_ids(&gateway, &["orders"])?;
     let of_gateway = gateway.metrics_address()?;
 
-    let folder = TempDir::new()?;
     let configuration = folder.path().join("prometheus.yml");
     let rules = examples().join("alerts.yml");
     fs::write(

@@ -1,6 +1,9 @@
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -37,13 +40,15 @@ public final class Live {
     private final String role;
     private final String group;
     private final String bootstrap;
+    private final String user;
     private int round;
 
-    private Live(String[] words) {
+    private Live(String[] words) throws IOException {
         name = words[0];
         role = words[1];
         group = words[2];
         bootstrap = words[3];
+        user = System.getenv("LIVE_AUTHORITY") == null ? "limited" : Files.readString(Path.of("user"));
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -106,8 +111,9 @@ public final class Live {
             all.put("ssl.truststore.type", "PEM");
             all.put("ssl.truststore.location", authority);
         }
-        all.put("sasl.mechanism", "PLAIN");
-        all.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required username=limited password=secret;");
+        String module = authority == null ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+        all.put("sasl.mechanism", authority == null ? "PLAIN" : "SCRAM-SHA-512");
+        all.put("sasl.jaas.config", "org.apache.kafka.common.security." + module + " required username=" + user + " password=secret;");
         all.put("auto.offset.reset", "earliest");
         all.put("fetch.min.bytes", 100_000);
         all.put("fetch.max.wait.ms", intervalMs);

@@ -7,6 +7,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
@@ -31,12 +32,15 @@ class Application:
             "sasl.mechanism": "PLAIN",
             "sasl.username": "limited",
             "sasl.password": "secret",
-            # transactional_loop.py has the reason for this, and for the thread that sends offsets.
-            "metadata.recovery.strategy": "none",
             "error_cb": lambda error: self.say(f"{'error' if error.fatal() else 'notice'} {error}"),
         }
         if authority := os.environ.get("LIVE_AUTHORITY"):
             self.common |= {"security.protocol": "SASL_SSL", "ssl.ca.location": authority}
+            user = Path("user").read_text()
+            self.common |= {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": user}
+        else:
+            # transactional_loop.py has the reason for this, and for the thread that sends offsets.
+            self.common["metadata.recovery.strategy"] = "none"
 
     def supervise(self) -> None:
         while self.runs():

@@ -5,6 +5,7 @@ mod changes;
 mod direction;
 mod existing;
 mod logs;
+mod permissions;
 mod security;
 mod way_back;
 
@@ -15,8 +16,9 @@ use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Item, Kind, Note, State};
 use verbatim_mirror::mirror::{MirrorError, OnDataLost, Preview, preview};
 use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::names::all_of;
 
-use super::clusters::{Clusters, named};
+use super::clusters::Clusters;
 use super::config::MigrationConfig;
 use super::plan::{Plan, PlannedTopic, Step};
 use super::roles::{self, AsFound, Role, Roles};
@@ -54,6 +56,9 @@ pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan
     }
     if config.wave.is_none() || plan.problems.is_empty() {
         check_selection(narrowed.as_ref().unwrap_or(config), clusters, &mut plan).await;
+    }
+    if !plan.problems.is_empty() {
+        plan.own_permission_commands = permissions::lacking(config, clusters, &plan).await;
     }
     plan.narrowed = narrowed.map(Box::new);
     let mut known = BTreeSet::new();
@@ -106,8 +111,9 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     }
     let baseline = estimate::Baseline::read(&clusters.source.cluster, roles, plan).await;
     check_mirror(config, roles, plan).await;
-    security::check(config, clusters, roles, plan).await;
+    let acls = security::check(config, clusters, roles, plan).await;
     or_problem(applications::check(config, clusters, roles, plan).await, plan);
+    permissions::compare(config, clusters, roles, &acls, plan).await;
     or_problem(live::check_unswitched(config, roles, plan).await, plan);
     or_problem(live::check(config, plan).await, plan);
     or_problem(applications::check_positions(config, clusters, roles, plan).await, plan);
@@ -142,19 +148,19 @@ fn choose_kind(roles: &Roles, plan: &mut Plan) {
             format!(
                 "{} has exact copies of {}; omit --direct and --back, or --abort that migration",
                 plan.target,
-                named(&exact)
+                all_of(&exact)
             )
         }));
     } else if !begun.is_empty() {
         plan.problems.push(format!(
             "{} has direct copies of {}; add --direct, or --abort that migration",
             plan.target,
-            named(&begun)
+            all_of(&begun)
         ));
     } else if !continued.is_empty() && exact.len() + new.len() > 0 {
         plan.problems.push(format!(
             "{} can only be continued as direct copies; add --direct for all topics, or move these separately",
-            named(&continued)
+            all_of(&continued)
         ));
     } else if !continued.is_empty() {
         plan.is_direct = true;
@@ -227,7 +233,7 @@ fn with_remedies<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
             None => whole.push(item),
         }
     }
-    Note::all(whole).iter().map(ToString::to_string).chain(texts).collect()
+    Note::complete(whole).iter().map(ToString::to_string).chain(texts).collect()
 }
 
 /// Remembers the transactions that seem abandoned. Returns the partitions whose source begins after the end of their copy.
@@ -268,7 +274,7 @@ async fn check_fence(
         open.is_empty(),
         "no ACL applies to {}, so --fence would also lock out readers if {address} has allow.everyone.if.no.acl.found; allow its clients \
          with ACLs first, or omit it",
-        named(&open)
+        all_of(&open)
     );
     Ok(())
 }

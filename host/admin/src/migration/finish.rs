@@ -15,8 +15,9 @@ use verbatim_mirror::direct::STATE_TOPIC;
 use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Inventory, Kind, Note, State};
 use verbatim_mirror::mirror::state::Snapshot;
+use verbatim_protocol::names::all_of;
 
-use super::clusters::{Client, Clusters, named};
+use super::clusters::{Client, Clusters};
 use super::config::MigrationConfig;
 use super::host::Host;
 use super::plan::Plan;
@@ -151,7 +152,7 @@ async fn check(
         report.tasks.clear();
         report.problems.push(format!(
             "another command has since begun to move {} back to {}; follow its instructions",
-            named(&returned),
+            all_of(&returned),
             report.source
         ));
         return Ok(());
@@ -169,7 +170,10 @@ async fn check(
     note_denials(&clusters.target, roles.names(has_moved), report).await;
     let lacking = roles.names(|topic| !has_moved(topic));
     report.problems.extend((!lacking.is_empty()).then(|| {
-        format!("the selection now also matches {}, which has not moved; repeat the command", named(&lacking))
+        format!(
+            "the selection now also matches {}, which has not moved; repeat the command",
+            all_of(&lacking)
+        )
     }));
     Ok(())
 }
@@ -180,7 +184,7 @@ async fn note_denials(target: &Client, mut topics: Vec<&str>, report: &mut Repor
     topics.retain(|topic| fence::denies(&acls, topic));
     report.notes.extend((!topics.is_empty()).then(|| format!(
         "warning: an ACL denies all writes to {} at {}; unless you or a later migration have set it, remove the denials of Write for User:* and {}",
-        named(&topics), target.address(), fence::MARKER
+        all_of(&topics), target.address(), fence::MARKER
     )));
 }
 
@@ -194,7 +198,7 @@ fn add_notes(Promoted { snapshot, inventory, .. }: &Promoted, report: &mut Repor
     report.notes.extend((!ahead.is_empty()).then(|| {
         format!(
             "{} has read further at {} than at the source, and continues there",
-            named(&ahead),
+            all_of(&ahead),
             report.target
         )
     }));
@@ -226,7 +230,7 @@ async fn add_tasks(
     tasks.extend((!plan.other_groups.is_empty()).then(|| {
         format!(
             "To move {} too, stop the consumers, and repeat the command with --groups.",
-            named(&plan.other_groups)
+            all_of(&plan.other_groups)
         )
     }));
     let fenced = fence::fenced(&clusters.source.cluster).await.ok();

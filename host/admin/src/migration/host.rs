@@ -12,9 +12,9 @@ use verbatim_net::client::Security;
 use verbatim_net::server::{Protection, Protocol};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::ErrorCode;
-use verbatim_protocol::names::HOSTS_TOPIC;
+use verbatim_protocol::names::{HOSTS_TOPIC, all_of};
 
-use super::clusters::{Client, Clusters, named};
+use super::clusters::{Client, Clusters};
 use super::config::{HostOptions, MigrationConfig};
 
 /// The default node ids. Brokers rarely have such high ones.
@@ -64,7 +64,7 @@ pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> any
         stock.addresses.keys().filter(|name| stock.protocol(name) != Protocol::Plaintext).collect();
     let lacks_listeners = options.listeners.is_none() && !secured.is_empty();
     let lacking = [
-        lacks_listeners.then(|| format!("certificates or users for the listeners {}", named(&secured))),
+        lacks_listeners.then(|| format!("certificates or users for the listeners {}", all_of(&secured))),
         (has_authorizer && options.authorizer.is_none())
             .then(|| "the brokers' authorizer.class.name and super.users".to_owned()),
     ];

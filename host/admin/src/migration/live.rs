@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use verbatim_mirror::selection::Selection;
 use verbatim_net::backoff::Patience;
-use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_protocol::names::{GATEWAYS_TOPIC, all_of};
 use verbatim_switch::{Client, CutOver, Movement, Scope};
 
-use super::clusters::named;
 use super::config::{LiveOptions, MigrationConfig};
 use super::order::Wave;
 use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, Step};
@@ -43,7 +42,7 @@ pub(super) async fn check_unswitched(
     anyhow::ensure!(
         used.is_empty(),
         "the clients of gateways would go on using {} at {}; add --direct --live, or stop the gateways",
-        named(&used),
+        all_of(&used),
         plan.source
     );
     plan.warn(format!("without --live, any gateways of {} go on forwarding to it", plan.source));
@@ -101,9 +100,6 @@ pub(super) async fn check(config: &MigrationConfig, plan: &mut Plan) -> anyhow::
 }
 
 fn add_changes(config: &MigrationConfig, options: LiveOptions, plan: &mut Plan) {
-    if !config.mirror.acls && !config.is_back && !config.mirror.target.client.security.is_anonymous() {
-        plan.notes.push(format!("warning: the cut-over is refused if the clients lack permissions at {} by then; --acls copies them", plan.target));
-    }
     let movement = config.part.as_ref().map(|part| &part.movement);
     let text = format!(
         "hold the clients of {} for up to {:?}, switch them, and remove their members from the groups",
@@ -134,7 +130,7 @@ pub(super) async fn release_clients(cut_over: &CutOver, plan: &Plan) -> String {
 pub(super) fn tasks(config: &MigrationConfig, Plan { source, target, .. }: &Plan) -> Vec<String> {
     let mut tasks = vec![
         format!(
-            "Restart each application with bootstrap.servers={target} whenever you like. The status page of a gateway shows who is left."
+            "Restart each application with bootstrap.servers={target} whenever you like. The status page of any gateway shows who is left."
         ),
         format!(
             "Keep {source} running for ten minutes: gateways look there for the batches that producers repeat."

@@ -10,9 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use verbatim_client::cluster::Partition;
-use verbatim_protocol::names::RECEIPT_PREFIX;
+use verbatim_protocol::names::{RECEIPT_PREFIX, all_of};
 
-use super::clusters::named;
 use super::groups::{Group, Groups, offsets};
 use crate::offsets::Ends;
 
@@ -241,7 +240,7 @@ impl Positions {
         let open = Vec::from_iter(open.map(|(partition, first)| format!("{partition} at offset {first}")));
         let remedy = "if its producer is gone, end it with kafka-transactions.sh abort";
         (!open.is_empty()).then(|| {
-            format!("a transaction has been open for more than 15 minutes in {}, judging by its timestamps; {remedy}", named(&open))
+            format!("a transaction has been open for more than 15 minutes in {}, judging by its timestamps; {remedy}", all_of(&open))
                 .into()
         })
     }

@@ -6,6 +6,7 @@ use serde::Serialize;
 use verbatim_mirror::direct::{Additions, Effort, Mandate};
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::stranded::Stranded;
+use verbatim_mirror::permissions::PermissionDifference;
 use verbatim_switch::CutOver;
 
 use super::clusters::patterns;
@@ -56,6 +57,12 @@ pub struct Plan {
     pub waits_for: Vec<String>,
     /// Differences and omissions that do not prevent the migration.
     pub notes: Vec<String>,
+    /// What users may do at only one of the clusters afterwards.
+    pub permissions: Vec<PermissionDifference>,
+    /// The commands that remove these differences at the target, as far as ACLs can.
+    pub permission_commands: Vec<String>,
+    /// The commands that grant the migration's own users what they lack, if there are problems.
+    pub own_permission_commands: Vec<String>,
     /// Everything that prevents it, each with its remedy.
     pub problems: Vec<String>,
     /// The gateways and their clients, in a live migration.

@@ -9,9 +9,10 @@ use verbatim_mirror::direct::{Described, Mandate};
 use verbatim_mirror::selection::Selection;
 use verbatim_mirror::verify::Both;
 use verbatim_net::backoff::Patience;
+use verbatim_protocol::names::all_of;
 use verbatim_protocol::topic_properties::EXACT;
 
-use super::clusters::{Client, Clusters, named};
+use super::clusters::{Client, Clusters};
 use super::config::MigrationConfig;
 use crate::connect::{self, connect, is_host};
 use crate::status::survey::promoting;
@@ -187,7 +188,7 @@ pub(super) async fn find(
         theirs.hidden.is_empty(),
         "{} does not show the settings of {}; this user needs DescribeConfigs on them",
         target.address(),
-        named(&theirs.hidden)
+        all_of(&theirs.hidden)
     );
     let first = connect(&target.bootstrap).await?;
     let controller = connect::brokers(&first).await?.controller_id.0;

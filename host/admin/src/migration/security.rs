@@ -3,7 +3,7 @@
 //! They are copied once, if the migration is known to have left them out. Otherwise, the operator may have removed them on purpose.
 
 use verbatim_client::cluster::Cluster;
-use verbatim_mirror::direct::Choices;
+use verbatim_mirror::direct::{Additions, Choices};
 use verbatim_mirror::inventory::{Item, Kind, Note};
 use verbatim_mirror::mirror::Inspector;
 
@@ -23,14 +23,14 @@ pub(super) async fn catch_up(
     clusters: (&Cluster, &Cluster),
     roles: &Roles,
     only_check: bool,
-) -> Vec<Item> {
+) -> (Vec<Item>, Additions) {
     let (mut mirror, topics) =
         (config.mirror.clone(), roles.names(|topic| choices(topic).is_some_and(|had| !had.acls)));
     mirror.acls &= !topics.is_empty();
     mirror.quotas &= roles.topics.iter().filter_map(choices).any(|had| !had.quotas);
     mirror.users = false;
     mirror.target_config.set_direct(Default::default());
-    Inspector::security(&mirror, clusters, &topics, only_check).await.0
+    Inspector::security(&mirror, clusters, &topics, only_check).await
 }
 
 /// Catches up, and records that this is done.
@@ -54,7 +54,8 @@ pub(super) async fn copy(
         return Ok(());
     }
     let found = AsFound::new(config, clusters, roles, &Vec::from_iter(due.iter().map(|(topic, _)| *topic)));
-    let items = catch_up(config, (&source.cluster, &target.cluster.with_permit(found)), roles, false).await;
+    let (items, _) =
+        catch_up(config, (&source.cluster, &target.cluster.with_permit(found)), roles, false).await;
     let failed = Note::all(items.iter().filter(|item| !item.state.is_success()));
     if !failed.is_empty() {
         report.problems.extend(failed.iter().map(|note| format!("{note}; then repeat the command")));

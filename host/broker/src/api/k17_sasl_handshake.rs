@@ -2,8 +2,6 @@
 //!
 //! - A [secured listener](verbatim_net::server::Protection) answers this request itself. Others return 34, ILLEGAL_SASL_STATE,
 //!   as in Apache Kafka.
-//!
-//! Not supported: authentication after version 0.
 
 use kafka_protocol::messages::SaslHandshakeResponse;
 use verbatim_protocol::error::ErrorCode;

@@ -3,8 +3,9 @@
 use anyhow::Context as _;
 use serde_json::json;
 use verbatim_admin::connect::{Side, reach};
-use verbatim_gateway::{Config, FailedOver, Losses, Recovered};
-use verbatim_protocol::names::first_of;
+use verbatim_gateway::{Assurances, Config, FailedOver, Losses, Recovered};
+use verbatim_monitor::quoted;
+use verbatim_protocol::names::all_of;
 
 use super::super::output::{Output, table};
 use super::super::text::counted;
@@ -27,7 +28,7 @@ pub(super) async fn accept_loss(config: &Config, output: Output) -> anyhow::Resu
 
 pub(super) async fn fail_over(
     config: &Config,
-    (lost, lost_records_max): (&str, Option<u32>),
+    (lost, assurances): (&str, Assurances),
     is_dry_run: bool,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -46,7 +47,7 @@ pub(super) async fn fail_over(
     reach(&clusters[1].own, side).await?;
     tracing::info!("checking that {lost} is lost, and waiting up to 40 seconds for the gateways' reports");
     let (Recovered { cluster, topics }, result, is_followed) =
-        verbatim_gateway::fail_over(clusters, is_to_target, lost_records_max, is_dry_run)
+        verbatim_gateway::fail_over(clusters, is_to_target, assurances, is_dry_run)
             .await
             .context("cannot fail over")?;
     let mut lines = match &result {
@@ -69,7 +70,7 @@ pub(super) async fn fail_over(
 fn rules(topics: &[String]) -> String {
     match topics.len() {
         0 => "no topic has a rule".to_owned(),
-        count => format!("only these topics have rules: {}", first_of(topics, count)),
+        _ => format!("only these topics have rules: {}", all_of(topics)),
     }
 }
 
@@ -109,7 +110,16 @@ fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
         ),
     ];
     for (names, text) in lists.into_iter().filter(|(names, _)| !names.is_empty()) {
-        lines.push(format!("{text}: {}", first_of(Vec::from_iter(names), names.len())));
+        lines.push(format!("{text}: {}", all_of(names)));
+    }
+    if !losses.unpromoted.is_empty() {
+        let topics = Vec::from_iter(losses.unpromoted.iter().map(|topic| quoted(&topic.replace('.', r"\."))))
+            .join(" ");
+        lines.push("To promote them, run this with your --command-config for that cluster:".to_owned());
+        lines.push(format!(
+            "verbatim promote --allow-missing-records --bootstrap-server {} {topics}",
+            quoted(cluster)
+        ));
     }
     lines
 }

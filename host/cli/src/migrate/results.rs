@@ -15,6 +15,7 @@ use crate::text::counted;
 const ROWS_MAX: usize = 10;
 /// The width of the labels in a plan.
 const LABEL: usize = 8;
+const REPAIRS: &str = "These commands repair that. Check each one, because a prefix or * also applies to what others have there";
 
 /// Shows a plan. Returns an error if it has problems.
 pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
@@ -40,10 +41,17 @@ pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
                 &Vec::from_iter(changes.map(|change| change.text.clone())),
             ));
         }
+        let differences = Vec::from_iter(plan.permissions.iter().map(ToString::to_string));
+        lines.extend(list(&format!("Permissions that differ at {}", plan.target), &differences));
+        lines.extend(commands(REPAIRS, &plan.permission_commands));
         lines.extend(list("Not known yet", &plan.unknown));
         lines.extend(list("Notes", &notes(&plan.notes, &plan.left_behind, &plan.target)));
         lines.extend(list("The cut-over will wait", &plan.waits_for));
         lines.extend(list("Problems", &plan.problems));
+        lines.extend(commands(
+            "These commands grant what the migration itself lacks",
+            &plan.own_permission_commands,
+        ));
         lines
     })?;
     ensure!(
@@ -199,7 +207,12 @@ pub(super) fn at_question(plan: &Plan) -> Vec<String> {
             ChangeKind::Fence | ChangeKind::Promotion | ChangeKind::Standby | ChangeKind::Switch
         )
     });
-    copied.chain(coming.map(|change| format!("- next, at {}: {}", change.cluster, change.text))).collect()
+    let differences =
+        plan.permissions.iter().map(|one| format!("- warning, unless you have repaired it: {one}"));
+    copied
+        .chain(coming.map(|change| format!("- next, at {}: {}", change.cluster, change.text)))
+        .chain(differences)
+        .collect()
 }
 
 /// Adds the copies outside the selection to the notes. Warnings come last, where they stay on the screen.
@@ -297,6 +310,13 @@ fn list(title: &str, texts: &[String]) -> Vec<String> {
     let items = texts.iter().flat_map(|text| fitted(&format!("- {text}"), 0));
     let heading = [String::new(), format!("{title}:")].into_iter().filter(|_| !texts.is_empty());
     heading.chain(items).collect()
+}
+
+/// Lists commands, each in one line so that it can be pasted.
+fn commands(title: &str, all: &[String]) -> Vec<String> {
+    let heading =
+        [String::new()].into_iter().chain(fitted(&format!("{title}:"), 0)).filter(|_| !all.is_empty());
+    heading.chain(all.iter().map(|command| format!("  {command}"))).collect()
 }
 
 fn omitted(count: usize) -> Option<String> {

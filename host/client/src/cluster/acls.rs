@@ -21,7 +21,7 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 const ALTER: i32 = 7;
 /// The names of the operations by number.
-const OPERATIONS: [&str; 12] = [
+const OPERATIONS: [&str; 13] = [
     "Unknown",
     "Any",
     "All",
@@ -34,6 +34,7 @@ const OPERATIONS: [&str; 12] = [
     "ClusterAction",
     "DescribeConfigs",
     "AlterConfigs",
+    "IdempotentWrite",
 ];
 
 /// The result of one change in a request, with the reason for a refusal.
@@ -63,10 +64,33 @@ impl Acl {
     pub const TOPIC: i8 = 2;
     /// The resource type of consumer groups.
     pub const GROUP: i8 = 3;
+    /// The resource type of the cluster itself.
+    pub const CLUSTER: i8 = 4;
     /// The resource type of transactional ids.
     pub const TRANSACTIONAL_ID: i8 = 5;
     /// The operation of producers.
     pub const WRITE: i8 = 4;
+
+    /// Returns Kafka's name of an operation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn operation_name(number: i8) -> String {
+        let known = usize::try_from(number).ok().and_then(|number| OPERATIONS.get(number));
+        known.map_or_else(|| format!("operation {number}"), ToString::to_string)
+    }
+
+    /// Returns the words for a resource type.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn resource_name(number: i8) -> &'static str {
+        match number {
+            Self::TOPIC => "topic",
+            Self::GROUP => "group",
+            Self::CLUSTER => "cluster",
+            Self::TRANSACTIONAL_ID => "transactional id",
+            _ => "resource",
+        }
+    }
 
     fn creation(&self) -> AclCreation {
         AclCreation::default()
@@ -96,14 +120,8 @@ impl std::fmt::Display for Acl {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { name, principal, host, .. } = self;
         let permission = if self.allows { "Allow" } else { "Deny" };
-        let known = usize::try_from(self.operation).ok().and_then(|number| OPERATIONS.get(number));
-        let operation = known.map_or_else(|| format!("operation {}", self.operation), ToString::to_string);
-        let resource = match self.resource {
-            Self::TOPIC => "topic",
-            Self::GROUP => "group",
-            Self::TRANSACTIONAL_ID => "transactional id",
-            _ => "resource",
-        };
+        let (operation, resource) =
+            (Self::operation_name(self.operation), Self::resource_name(self.resource));
         let prefix = if self.is_prefix { " prefix" } else { "" };
         write!(out, "{permission} {operation} for {principal} from {host} on {resource}{prefix} {name}")
     }
@@ -151,6 +169,18 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::create_acls`].
     pub async fn check_may_change_acls(&self) -> Result<(), ClusterError> {
+        if self.cluster_operations().await?.is_none_or(|operations| operations & (1 << ALTER) != 0) {
+            return Ok(());
+        }
+        refuse("CreateAcls", ErrorCode::ClusterAuthorizationFailed.number())
+    }
+
+    /// Returns a bit for each operation that this user may perform on the cluster, if the cluster reports them.
+    ///
+    /// # Errors
+    /// As [`Cluster::topics`].
+    #[doc(hidden)]
+    pub async fn cluster_operations(&self) -> Result<Option<u32>, ClusterError> {
         let what = "DescribeCluster";
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         let operations = match self.call_any(what, 0, &request, |response| response.error_code).await {
@@ -166,11 +196,7 @@ impl Cluster {
             }
             Err(error) => return Err(error),
         };
-        // A negative number means that the cluster does not report the operations.
-        if operations < 0 || operations & (1 << ALTER) != 0 {
-            return Ok(());
-        }
-        refuse("CreateAcls", ErrorCode::ClusterAuthorizationFailed.number())
+        Ok(operations.try_into().ok())
     }
 
     /// Creates ACLs in one request, and returns the result for each.

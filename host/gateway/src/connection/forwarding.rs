@@ -18,6 +18,7 @@ use verbatim_net::client::ClientError;
 use verbatim_net::server::relay::{Closed, Frame, Received, Requests};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::fields::Shapes;
+use verbatim_protocol::shape::transactions::TXN_OFFSET_COMMIT;
 use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Client, Effect, Era, Pass, Stage, only_while};
 
@@ -59,6 +60,7 @@ pub(super) struct Forwarder<'a> {
     fetching: Option<Box<Fetching<'a>>>,
     /// True once a fetch has needed a correction. The later ones of its session need not name the topic again.
     has_positions: bool,
+    is_librdkafka: bool,
 }
 
 /// The last request, if it is a fetch. At a switch, it is repeated at the next cluster instead of waiting for its time limit.
@@ -76,7 +78,7 @@ impl<'a> Forwarder<'a> {
         queue: Queue<'a>,
         unanswered: Unanswered,
     ) -> Self {
-        let session = Session::new(shared, entrance, requests.identity(), queue.clone());
+        let session = Session::new(shared, entrance, requests.host(), requests.identity(), queue.clone());
         Self {
             shared,
             requests,
@@ -89,6 +91,7 @@ impl<'a> Forwarder<'a> {
             unforwarded: Unforwarded::default(),
             fetching: None,
             has_positions: false,
+            is_librdkafka: false,
         }
     }
 
@@ -145,6 +148,9 @@ impl<'a> Forwarder<'a> {
     async fn forward(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
         if self.listing.is_none() {
             self.list(&frame.bytes);
+        }
+        if frame.key == TXN_OFFSET_COMMIT && self.is_librdkafka {
+            self.listing.iter().for_each(Listing::mark_fragile);
         }
         let (Frame { key, version, .. }, gate) = (&frame, &self.shared.switch.gate);
         let (translates, is_produce) = (self.shared.translates(), *key == ApiKey::Produce.number());

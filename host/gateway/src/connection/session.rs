@@ -1,5 +1,6 @@
 //! Connects a client to the right broker with the right login, in whichever cluster it uses.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,12 +17,11 @@ use crate::upstream::expected::Queue;
 use crate::upstream::pool::Pool;
 
 const NO_BROKER: &str = "no broker runs behind this address";
-const LOGIN_REMEDY: &str =
-    "Put client properties that the cluster accepts into its file in the folder --logins.";
 
 pub(super) struct Session<'a> {
     shared: &'a Shared,
     entrance: Entrance,
+    host: IpAddr,
     queue: Queue<'a>,
     pub(super) client: Arc<Identity>,
     pub(super) greeting: Option<Bytes>,
@@ -35,10 +35,17 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(shared: &'a Shared, entrance: Entrance, client: Identity, queue: Queue<'a>) -> Self {
+    pub(super) fn new(
+        shared: &'a Shared,
+        entrance: Entrance,
+        host: IpAddr,
+        client: Identity,
+        queue: Queue<'a>,
+    ) -> Self {
         Self {
             shared,
             entrance,
+            host,
             queue,
             client: Arc::new(client),
             greeting: None,
@@ -120,6 +127,13 @@ impl<'a> Session<'a> {
         brokers.in_turn(role).into_iter().chain(own).collect()
     }
 
+    /// Returns true if its broker is the first of several running ones.
+    pub(super) fn is_for_first_of_several(&self, era: &Era) -> bool {
+        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let running = Vec::from_iter(brokers.status(role).into_iter().filter(|one| one.is_running));
+        matches!((&*running, brokers.behind(role, self.entrance)), ([first, _, ..], Some(own)) if first.id == own.id)
+    }
+
     /// Lets later connections to its port fail. Only that makes franz-go keep its writes for a partition without a leader.
     pub(super) fn end_substitution(&self, era: &Era) {
         self.shared.brokers.forbid_substitute(self.shared.side(era).role, self.entrance);
@@ -134,13 +148,27 @@ impl<'a> Session<'a> {
 
     async fn connect_or_report(&mut self, era: &Era) -> Result<(), ClientError> {
         let connected = self.connect(era).await;
-        if let Ok(()) | Err(ClientError::Denied { .. }) = &connected {
-            self.shared.problems.set(
-                &format!("client {}", self.client.principal),
-                connected.as_ref().err(),
-                LOGIN_REMEDY,
-            );
+        let Shared { counters, refusals, problems, .. } = self.shared;
+        let (logins, user) = (&self.shared.side(era).logins, self.client.principal.name());
+        match &connected {
+            Ok(()) => {
+                logins.note_success(user);
+                refusals.end(user, self.host);
+            }
+            Err(denied @ ClientError::Denied { .. }) => {
+                counters.failed_logins.add(1);
+                counters
+                    .missing_logins
+                    .add((!logins.has(user) && logins.of(user, Some(&self.client)).is_err()).into());
+                refusals.add(Some(user), self.host, &denied.to_string());
+            }
+            Err(_) => return connected,
         }
+        let remedy = format!(
+            "Put client properties that the cluster accepts into its file in the folder --{}.",
+            logins.option("logins")
+        );
+        problems.set(&format!("client {}", self.client.principal), connected.as_ref().err(), &remedy);
         connected
     }
 

@@ -21,6 +21,30 @@ const REFUSED: Family = Family {
     labels: &[],
     help: "Connections that were refused because of a limit.",
 };
+const FAILED_HANDSHAKES: Family = Family {
+    name: "verbatim_gateway_failed_handshakes_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "TLS handshakes with clients that have failed.",
+};
+const FAILED_LOGINS: Family = Family {
+    name: "verbatim_gateway_failed_logins_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Logins that the gateway or the cluster has refused.",
+};
+const MISSING_LOGINS: Family = Family {
+    name: "verbatim_gateway_missing_logins_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Refused logins whose user has no file for the cluster in use.",
+};
+const CERTIFICATE_END: Family = Family {
+    name: "verbatim_gateway_certificate_end_timestamp_seconds",
+    kind: Kind::Gauge,
+    labels: &["option", "user"],
+    help: "Time at which a certificate that the gateway presents expires, in seconds since 1970.",
+};
 const REQUESTS: Family = Family {
     name: "verbatim_gateway_requests_total",
     kind: Kind::Counter,
@@ -160,6 +184,17 @@ pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt
     })
 }
 
+pub(super) fn write_logins(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
+    out.one(&FAILED_HANDSHAKES, Some(shared.counters.failed_handshakes.get()))?;
+    out.one(&FAILED_LOGINS, Some(shared.counters.failed_logins.get()))?;
+    out.one(&MISSING_LOGINS, Some(shared.counters.missing_logins.get()))?;
+    out.family(&CERTIFICATE_END, |series| {
+        shared.certificates().iter().try_for_each(|one| {
+            series.number(&[&one.option, &one.user], one.validity.end.try_into().unwrap_or(0))
+        })
+    })
+}
+
 pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
     let (gate, holds) = (&shared.switch.gate, shared.switch.holds());
     let (era, stage) = (gate.era(), gate.stage());
@@ -201,6 +236,7 @@ mod tests {
         for Family { name, help, .. } in of_traffic
             .into_iter()
             .chain([STAGE, SERVES, SWITCHES, HOLDS, HOLD, LAST_HOLD])
+            .chain([FAILED_HANDSHAKES, FAILED_LOGINS, MISSING_LOGINS, CERTIFICATE_END])
             .chain([WAVES, COPY_LAG, UNSUPPLIED, MISPLACED])
         {
             assert!(page.lines().any(|row| row.contains(name) && row.contains(help)), "{name}");

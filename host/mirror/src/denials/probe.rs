@@ -1,6 +1,6 @@
 //! Finds out how the target's authorizer treats this client. No request returns a client's principal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -12,11 +12,11 @@ use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{DescribeAclsRequest, DescribeConfigsRequest, MetadataRequest, TopicName};
 use verbatim_protocol::names::STATE_TOPIC;
 
+use crate::authorizer::DESCRIBE;
 use crate::denials::{EVERYONE, change, denial};
 use crate::inventory::now_ms;
 use crate::requests::text;
 
-const DESCRIBE: i8 = 8;
 const DENY: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 /// The number that matches every value in a filter.
@@ -94,6 +94,23 @@ pub(crate) async fn unwritable(
         one.topic_authorized_operations >= 0 && one.topic_authorized_operations & (1 << Acl::WRITE) == 0
     });
     Ok(unwritable.filter_map(|one| Some(one.name?.to_string())).collect())
+}
+
+/// Returns a bit for each operation that this client may perform on these topics, as far as the cluster reports them.
+pub(crate) async fn operations(
+    cluster: &Cluster,
+    topics: Vec<&str>,
+) -> Result<BTreeMap<String, u32>, ClusterError> {
+    let request = metadata(topics.into_iter()).with_include_topic_authorized_operations(true);
+    let topics = cluster.call_any("Metadata", OPERATIONS_FROM, &request, |_| 0).await?.topics.into_iter();
+    let each = topics.filter_map(|one| {
+        let is_hidden = one.error_code == ErrorCode::TopicAuthorizationFailed.number();
+        Some((
+            one.name?.to_string(),
+            if is_hidden { 0 } else { one.topic_authorized_operations.try_into().ok()? },
+        ))
+    });
+    Ok(each.collect())
 }
 
 /// Returns false if only super users can access a topic without ACLs. Kafka lists the config only if it is set, and hides

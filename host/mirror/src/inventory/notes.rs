@@ -26,6 +26,19 @@ pub struct Note {
 impl Note {
     /// Describes these items.
     pub fn all<'a>(items: impl IntoIterator<Item = &'a Item>) -> Vec<Self> {
+        Self::by_kind(items, NAMED_MAX)
+            .into_iter()
+            .flat_map(|(kind, notes)| Self::limited(kind, notes))
+            .collect()
+    }
+
+    /// Describes these items, and omits none.
+    #[doc(hidden)]
+    pub fn complete<'a>(items: impl IntoIterator<Item = &'a Item>) -> Vec<Self> {
+        Self::by_kind(items, usize::MAX).into_values().flatten().collect()
+    }
+
+    fn by_kind<'a>(items: impl IntoIterator<Item = &'a Item>, named_max: usize) -> BTreeMap<Kind, Vec<Self>> {
         let mut same: BTreeMap<_, Vec<&Item>> = BTreeMap::new();
         for item in items {
             let setting = (item.kind == Kind::Setting).then_some(&item.name);
@@ -36,9 +49,9 @@ impl Note {
         }
         let mut kinds: BTreeMap<Kind, Vec<Self>> = BTreeMap::new();
         for ((kind, ..), items) in same {
-            kinds.entry(kind).or_default().extend(Self::of(&items));
+            kinds.entry(kind).or_default().extend(Self::of(&items, named_max));
         }
-        kinds.into_iter().flat_map(|(kind, notes)| Self::limited(kind, notes)).collect()
+        kinds
     }
 
     /// Describes the worst of these items in one text, or returns `None` if there are none.
@@ -54,7 +67,7 @@ impl Note {
         texts.reduce(|all, text| format!("{}; {text}", all.trim_end_matches('.')))
     }
 
-    fn of(items: &[&Item]) -> Option<Self> {
+    fn of(items: &[&Item], named_max: usize) -> Option<Self> {
         let first = items.first()?;
         let Item { state, reason, remedy, text, .. } = first;
         if let Some(text) = text {
@@ -63,7 +76,11 @@ impl Note {
         }
         let reason = reason.iter().map(|reason| format!(": {reason}"));
         let rest: String = reason.chain(remedy.iter().map(|remedy| format!("; remedy: {remedy}"))).collect();
-        Some(Self { topic: None, state: *state, text: format!("{} {state}{rest}", subject(first, items)) })
+        Some(Self {
+            topic: None,
+            state: *state,
+            text: format!("{} {state}{rest}", subject(first, items, named_max)),
+        })
     }
 
     /// Keeps the worst notes, and counts the others.
@@ -81,13 +98,13 @@ impl Note {
 }
 
 /// Returns the beginning of a sentence, such as `groups a, b are`.
-fn subject(first: &Item, items: &[&Item]) -> String {
+fn subject(first: &Item, items: &[&Item], named_max: usize) -> String {
     let is_setting = first.kind == Kind::Setting;
     let name =
         |item: &&Item| if is_setting { item.topic.clone().unwrap_or_default() } else { item.name.clone() };
-    let mut names = items.iter().take(NAMED_MAX).map(name).collect::<Vec<_>>().join(", ");
-    if items.len() > NAMED_MAX {
-        names = format!("{names} and {} more", items.len().saturating_sub(NAMED_MAX));
+    let mut names = items.iter().take(named_max).map(name).collect::<Vec<_>>().join(", ");
+    if items.len() > named_max {
+        names = format!("{names} and {} more", items.len().saturating_sub(named_max));
     }
     match (first.kind.name(), first.name.as_str()) {
         (_, ALL) if is_setting => format!("the settings of {names} are"),
@@ -107,7 +124,7 @@ impl fmt::Display for Note {
 
 impl fmt::Display for Item {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Note::of(&[self]).iter().try_for_each(|note| note.fmt(out))
+        Note::of(&[self], NAMED_MAX).iter().try_for_each(|note| note.fmt(out))
     }
 }
 

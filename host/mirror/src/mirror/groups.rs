@@ -244,6 +244,7 @@ impl Groups {
         patterns.retain(|pattern| {
             !once || self.never_matched.as_ref().is_none_or(|before| before.contains(pattern))
         });
+        patterns.retain(|pattern| !source.is_empty || pattern != crate::groups::EVERY_GROUP);
         let mut items: Vec<Item> = source.gap.iter().cloned().chain(gap).collect();
         if items.is_empty() {
             items.extend(unmatched(Kind::Group, &patterns, &[], NO_GROUP));

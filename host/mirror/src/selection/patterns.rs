@@ -76,6 +76,10 @@ impl Patterns {
         unmatched.map(|pattern| pattern.text.clone()).collect()
     }
 
+    pub(crate) fn is_for_everything(&self) -> bool {
+        self.0.iter().any(|pattern| [".*", ".+"].contains(&pattern.text.as_str()))
+    }
+
     /// Does the same as [`Self::unmatched`] by the rules of [`Self::matches_among`].
     pub(super) fn unmatched_among(&self, names: &BTreeSet<&str>, all: &BTreeSet<&str>) -> Vec<String> {
         let is_matched = |pattern: &Pattern| {

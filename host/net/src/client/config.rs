@@ -79,6 +79,13 @@ impl ClientProperties {
         self.0.text(&["bootstrap.servers", "metadata.broker.list"]).filter(|servers| !servers.is_empty())
     }
 
+    /// Returns the user of a gateway to whom this login belongs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gateway_user(&self) -> Option<&str> {
+        self.0.text(&["verbatim.user"]).filter(|user| !user.is_empty())
+    }
+
     /// Returns the settings for encryption and authentication.
     ///
     /// # Errors

@@ -149,10 +149,18 @@ impl Sasl {
         }
     }
 
+    pub(super) fn user(&self) -> Option<String> {
+        Some(self.user_and_password()?.user)
+    }
+
     pub(super) fn password(&self) -> Option<Secret> {
+        Some(self.user_and_password()?.secret)
+    }
+
+    fn user_and_password(&self) -> Option<PresentedCredentials> {
         let Credentials::Password(properties) = &self.credentials else { return None };
         let renewed = properties.lock().unwrap_or_else(PoisonError::into_inner).renewed();
-        Some(password(&renewed.ok()?).ok()?.secret)
+        password(&renewed.ok()?).ok()
     }
 
     /// Authenticates a connection, initially or again. Returns the lifetime of the session if it is limited.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::channel::Channel;
@@ -11,17 +11,29 @@ use super::sasl::Sasl;
 use super::tls::Tls;
 use super::{Boxed, transport};
 use crate::properties::{Properties, PropertyError, Secret};
+use crate::tls::Validity;
 use crate::transport::{Reader, Writer};
 
 /// The security settings for connections to a cluster. By default, connections are neither encrypted nor
 /// authenticated.
 ///
 /// The settings are created from the properties of Kafka's Java clients or the corresponding ones of
-/// librdkafka. Certificates, keys and tokens are reloaded when their files change.
+/// librdkafka. Certificates, keys and tokens are reloaded when their files change. The file of the properties is read
+/// again when a broker refuses the login.
 #[derive(Clone, Default)]
 pub struct Security {
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) sasl: Option<Arc<Sasl>>,
+    pub(super) accepted: Option<Arc<Accepted>>,
+}
+
+/// The properties that a cluster has accepted last, or else the first ones, with their settings.
+pub(super) struct Accepted(Mutex<Arc<(Properties, Security)>>);
+
+impl Accepted {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Arc<(Properties, Security)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Settings with encryption or authentication equal only their clones, because their files can change.
@@ -54,6 +66,15 @@ impl Security {
     }
 
     pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
+        let fixed = Self::fixed(properties)?;
+        Ok(Self {
+            accepted: Some(Arc::new(Accepted(Mutex::new(Arc::new((properties.clone(), fixed.clone())))))),
+            ..fixed
+        })
+    }
+
+    /// Creates settings that do not follow the file of their properties.
+    pub(super) fn fixed(properties: &Properties) -> Result<Self, PropertyError> {
         let protocol = properties.text(&["security.protocol"]).map(str::to_ascii_uppercase);
         let protocol = protocol.unwrap_or_else(|| {
             tracing::warn!(
@@ -74,7 +95,7 @@ impl Security {
         let tls = is_encrypted.then(|| Tls::of_brokers(properties)).transpose()?;
         let sasl = is_authenticated.then(|| Sasl::new(properties)).transpose()?;
         properties.warn_of_unused();
-        Ok(Self { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new) })
+        Ok(Self { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new), accepted: None })
     }
 
     /// Returns settings with TLS that accept any server, for health checks that send no secret. They keep only the client
@@ -83,7 +104,7 @@ impl Security {
     /// # Errors
     /// The client certificate cannot be read.
     pub fn unverified(&self) -> Result<Self, PropertyError> {
-        Ok(Self { tls: Some(Arc::new(Tls::unverified(self.tls.as_deref())?)), sasl: None })
+        Ok(Self { tls: Some(Arc::new(Tls::unverified(self.tls.as_deref())?)), ..Self::default() })
     }
 
     /// Connects to HOST:PORT for another protocol than Kafka's: with TLS if it is configured, but without SASL.
@@ -119,10 +140,27 @@ impl Security {
     /// Replaces the login by the message of another client. Returns `None` without SASL, or with a client certificate, which
     /// might grant something too.
     pub(crate) fn presenting(&self, mechanism: &'static str, message: Secret) -> Option<Self> {
-        self.sasl.as_ref().filter(|_| !self.has_certificate()).map(|_| Self {
-            tls: self.tls.clone(),
-            sasl: Some(Arc::new(Sasl::presenting(mechanism, message))),
-        })
+        let current =
+            Some(self.current()).filter(|current| current.sasl.is_some() && !current.has_certificate())?;
+        Some(Self { sasl: Some(Arc::new(Sasl::presenting(mechanism, message))), ..current })
+    }
+
+    fn current(&self) -> Self {
+        self.accepted.as_ref().map_or_else(|| self.clone(), |accepted| accepted.lock().1.clone())
+    }
+
+    /// Returns the validity of the client certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn validity(&self) -> Option<Validity> {
+        self.current().tls?.validity()
+    }
+
+    /// Returns the user of a login with a password.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn user(&self) -> Option<String> {
+        self.current().sasl?.user()
     }
 
     pub(crate) fn password(&self) -> Option<Secret> {

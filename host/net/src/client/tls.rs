@@ -19,7 +19,7 @@ use super::diagnosis;
 use super::error::ClientError;
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
-use crate::tls::{Identities, Protocols, Role, Trust};
+use crate::tls::{Identities, Protocols, Role, Trust, Validity, schemes};
 use crate::transport::{Buffered, buffered};
 
 /// Encrypts connections, and sends the client's certificate to servers that request it. Files that were
@@ -94,6 +94,12 @@ impl Tls {
         };
         let incompatible = probe::incompatibility(address, &self.stores.protocols, &error).await;
         Err(incompatible.unwrap_or_else(|| diagnosis::of_handshake(address, self.has_identity(), &error)))
+    }
+
+    pub(super) fn validity(&self) -> Option<Validity> {
+        let config =
+            self.has_identity().then(|| self.config.get(self.stores.all(), || self.stores.load()))?;
+        Validity::of(&config.client_auth_cert_resolver.resolve(&[], &schemes())?.cert)
     }
 
     /// Returns true if there is a client certificate.

@@ -10,7 +10,7 @@ mod pkcs12;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -24,19 +24,34 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The property with a file or folder of trusted certificates in librdkafka.
 const CA_LOCATION: &str = "ssl.ca.location";
 
+/// The pause before files that could not be used are read again. Their password may have arrived after them.
+const RETRY: Duration = Duration::from_secs(3);
+
 /// The times and sizes of files, which change when a file is replaced.
 type Stamps = Vec<Option<(SystemTime, u64)>>;
 
 /// A TLS configuration that is created again when one of its files has changed.
 #[derive(Debug)]
-pub(crate) struct Reloaded<C>(Mutex<(Stamps, Arc<C>)>);
+pub(crate) struct Reloaded<C>(Mutex<Loaded<C>>);
+
+#[derive(Debug)]
+struct Loaded<C> {
+    stamps: Stamps,
+    config: Arc<C>,
+    /// The last attempt, if it has failed.
+    failure: Option<(Instant, PropertyError)>,
+}
 
 impl<C> Reloaded<C> {
     pub(crate) fn new<'a>(
         stores: impl Iterator<Item = &'a Store>,
         load: impl FnOnce() -> Result<C, PropertyError>,
     ) -> Result<Self, PropertyError> {
-        Ok(Self(Mutex::new((stores.map(Store::stamp).collect(), Arc::new(load()?)))))
+        Ok(Self(Mutex::new(Loaded {
+            stamps: stores.map(Store::stamp).collect(),
+            config: Arc::new(load()?),
+            failure: None,
+        })))
     }
 
     /// Returns the configuration. Loads it again if a file has changed, and keeps the previous one if that fails.
@@ -47,19 +62,26 @@ impl<C> Reloaded<C> {
     ) -> Arc<C> {
         let mut loaded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let stamps: Stamps = stores.map(Store::stamp).collect();
-        if stamps != loaded.0 {
-            loaded.0 = stamps;
+        let has_changed = stamps != loaded.stamps;
+        if has_changed || loaded.failure.as_ref().is_some_and(|(at, _)| at.elapsed() > RETRY) {
             match load() {
                 Ok(renewed) => {
-                    loaded.1 = Arc::new(renewed);
+                    *loaded = Loaded { stamps, config: Arc::new(renewed), failure: None };
                     tracing::info!("certificates have changed, and apply to new connections");
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "new certificates cannot be used, the previous ones remain in use");
+                    if has_changed {
+                        tracing::warn!(%error, "new certificates cannot be used, the previous ones remain in use");
+                    }
+                    (loaded.stamps, loaded.failure) = (stamps, Some((Instant::now(), error)));
                 }
             }
         }
-        Arc::clone(&loaded.1)
+        Arc::clone(&loaded.config)
+    }
+
+    pub(crate) fn failure(&self) -> Option<PropertyError> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).failure.as_ref().map(|(_, error)| error.clone())
     }
 }
 
@@ -82,6 +104,8 @@ pub(crate) struct Store {
     passwords: Passwords,
     /// The same in the [former reading](Properties::former).
     former: Passwords,
+    /// Where they come from. A store can be replaced together with the file that has its password.
+    origin: (Arc<Properties>, fn(&Properties) -> Passwords),
 }
 
 impl Store {
@@ -103,6 +127,15 @@ impl Store {
     }
 
     pub(crate) fn read(&self) -> Result<StoreContents, PropertyError> {
+        self.read_with_either().or_else(|error| {
+            let (properties, passwords) = &self.origin;
+            let renewed = properties.renewed().map(|renewed| passwords(&renewed));
+            let passwords = renewed.ok().filter(|renewed| *renewed != self.passwords).ok_or(error)?;
+            Self { passwords, ..self.clone() }.open()
+        })
+    }
+
+    fn read_with_either(&self) -> Result<StoreContents, PropertyError> {
         let opened = |held: &Result<StoreContents, _>| {
             held.as_ref().ok().map(|held| held.keys.iter().filter(|key| key.der.is_ok()).count())
         };
@@ -269,6 +302,7 @@ fn stores(
     texts: &[&'static str],
     passwords: fn(&Properties) -> Passwords,
 ) -> Vec<Store> {
+    let origin = (Arc::new(properties.clone()), passwords);
     let (passwords, former) = (passwords(properties), passwords(&properties.former()));
     let store = |property: &'static str, source| Store {
         property,
@@ -276,6 +310,7 @@ fn stores(
         source,
         passwords: passwords.clone(),
         former: former.clone(),
+        origin: origin.clone(),
     };
     let files = files.iter().filter_map(|name| Some(store(name, Source::File(properties.path(&[name])?))));
     let texts = texts.iter().filter_map(|name| Some(store(name, Source::Text(properties.secret(&[name])?))));

@@ -40,13 +40,16 @@ pub(super) struct Link<'a, S> {
 pub(super) enum Pending {
     /// A reply that is being created. Its memory is released when the response is written.
     Reply { head: RequestHead, reply: ReplyFuture, held: usize },
-    /// An encoded response. The key is missing if another server has answered.
+    /// An encoded response. The key is missing if another server has answered, or if the response has no header.
     Ready { key: Option<ApiKey>, response: Bytes, held: usize },
 }
 
 /// Handles the requests of connections: a [`Service`] answers them, and a relay passes them on.
 pub(super) trait Handler: Send + Sync + Sized + 'static {
     fn report(&self, event: Event);
+
+    /// Receives the reason for each end that is not ordinary.
+    fn report_end(&self, _peer: SocketAddr, _error: &Ended) {}
 
     fn handle(
         link: &Link<'_, Self>,
@@ -106,6 +109,7 @@ pub(super) fn log_end<S: Handler>(shared: &Shared<S>, peer: SocketAddr, error: &
     if error.is_ordinary() {
         return tracing::debug!(%peer, %error, "connection closed");
     }
+    shared.service.report_end(peer, error);
     if matches!(error, Ended::GaveWay) {
         shared.service.report(Event::Refused(RefusedBy::GaveWay));
     }

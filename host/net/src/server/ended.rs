@@ -1,7 +1,7 @@
 //! The reasons for which a connection ends, and their log levels.
 
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use verbatim_protocol::api::{ApiKey, EncodeError};
 use verbatim_protocol::frame::FrameError;
@@ -25,7 +25,9 @@ pub(super) enum Ended {
     #[error("reading its first bytes failed: {0}")]
     Header(io::Error),
     #[error("{0}")]
-    Unauthenticated(String),
+    Unauthenticated(Box<Denial>),
+    #[error("the client did not authenticate again in time")]
+    Expired,
     #[error("neither authenticated nor a complete first request within {0:?}")]
     NoHandshake(Duration),
     #[error("replaced by another connection: it had not sent a request yet, or none for long")]
@@ -42,6 +44,44 @@ pub(super) enum Ended {
     WrongApi { asked: ApiKey, answered: ApiKey },
     #[error("{0}")]
     Service(String),
+}
+
+/// The reason why a client is not let in. The client itself does not learn it.
+#[derive(Debug)]
+pub(super) struct Denial {
+    /// The user that it claims to be.
+    pub(super) user: Option<String>,
+    pub(super) reason: String,
+    /// True if the client gets no response, because it would take an error as final.
+    pub(super) is_temporary: bool,
+}
+
+impl Denial {
+    pub(super) const WRONG: &str = "the user or the password is wrong";
+    const USER_CHARS_MAX: usize = 128;
+
+    pub(super) fn of(user: &str, reason: impl Into<String>) -> Self {
+        Self { user: Some(user.chars().take(Self::USER_CHARS_MAX).collect()), ..Self::from(reason) }
+    }
+}
+
+impl<T: Into<String>> From<T> for Denial {
+    fn from(reason: T) -> Self {
+        Self { user: None, reason: reason.into(), is_temporary: false }
+    }
+}
+
+impl fmt::Display for Denial {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "authentication failed: {}", self.reason)?;
+        self.user.iter().try_for_each(|user| write!(out, ", user=`{user}`"))
+    }
+}
+
+impl From<Denial> for Ended {
+    fn from(denial: Denial) -> Self {
+        Self::Unauthenticated(Box::new(denial))
+    }
 }
 
 impl Ended {

@@ -94,7 +94,24 @@ fn parse(bytes: &[u8]) -> Result<Option<(Option<SocketAddr>, usize)>, Ended> {
 
 /// Gives a header a better error than a malformed request or handshake would get.
 async fn refuse_header(stream: &TcpStream) -> Result<Option<SocketAddr>, Ended> {
+    if has_header(stream).await.map_err(Ended::Header)? {
+        Err(Ended::Service(UNEXPECTED.to_owned()))
+    } else {
+        Ok(None)
+    }
+}
+
+/// Reads a header if there is one, for a server that does not need the address in it. Returns true if there was one.
+pub async fn skip_proxy_header(stream: &mut TcpStream) -> io::Result<bool> {
+    let is_proxied = has_header(stream).await?;
+    if is_proxied {
+        read_header(stream).await.map_err(io::Error::other)?;
+    }
+    Ok(is_proxied)
+}
+
+async fn has_header(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [1; 6];
-    stream.peek(&mut first).await.map_err(Ended::Header)?;
-    if SIGNATURES.contains(&&first) { Err(Ended::Service(UNEXPECTED.to_owned())) } else { Ok(None) }
+    stream.peek(&mut first).await?;
+    Ok(SIGNATURES.contains(&&first))
 }

@@ -210,6 +210,11 @@ async fn admit<S: Service>(
 ) -> Result<(Pending, Option<Ended>), Ended> {
     let (shared, Client { peer, listener, .. }) = (link.shared, link.client);
     let Taken { frame, mut held } = taken;
+    let keys = |mechanism, user: &str| Ok(Vec::from_iter(shared.service.scram_keys(mechanism, user)));
+    if login.expects_bare() {
+        let response = login.step(&frame, keys).await?.into_bare()?;
+        return Ok((Pending::Ready { key: None, response, held }, None));
+    }
     let checked = match request::check(&frame, shared.config.limits, |key| shared.service.serves(key)) {
         Err(RequestError::UnsupportedVersion { key: ApiKey::ApiVersions, version, correlation_id }) => {
             tracing::debug!(%peer, version, "ApiVersions version not served, answered with version 0");
@@ -235,7 +240,6 @@ async fn admit<S: Service>(
     let RequestHead { key, .. } = checked.head;
     shared.service.observe(Event::Received { key, bytes });
     let request::Decoded { head, request } = decode(link, checked, &mut held).await?;
-    let keys = |mechanism, user: &str| shared.service.scram_keys(mechanism, user);
     if let Some(Answered { response, refusal }) = login.response(&request, head.version, keys).await? {
         let reply = Box::pin(std::future::ready(Reply::Answer(response)));
         return Ok((Pending::Reply { head, reply, held }, refusal));

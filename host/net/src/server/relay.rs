@@ -1,27 +1,30 @@
 //! Connections whose frames a gateway passes on. They have the encryption, the logins and the limits of a server.
 
-use std::collections::BTreeMap;
+mod closed;
+mod logins;
+
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, BufMut as _, Bytes};
-use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use tokio::io::{AsyncReadExt as _, BufReader};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::coop::unconstrained;
+use verbatim_protocol::ApiKey;
 use verbatim_protocol::request::{self, Decoded};
-use verbatim_protocol::{ApiKey, ErrorCode, Request, RequestHead, Response, response};
 
+pub use self::closed::Closed;
+pub use self::logins::{DerivedKeys, Identity, LoginStep, Password};
 use super::account::{Account, Budget};
 use super::connection::{Handler, Link};
 use super::ended::Ended;
 use super::reading::{self, Frames, Taken};
-use super::secured::{Answered, refused};
-use super::{Event, Principal, Protection, ScramKeys, ScramMechanism, Server, writing};
-use crate::client::Security;
-use crate::properties::Secret;
+pub use super::secured::UserKeys;
+use super::{Event, Protection, ScramMechanism, Server, writing};
+pub use crate::tls::Validity;
 use crate::transport::Writer;
 
 /// The size of the buffer with which one read gets a small frame and its length.
@@ -37,25 +40,17 @@ pub trait Relay: Send + Sync + Sized + 'static {
         responses: Responses<'a, Self>,
     ) -> impl Future<Output = Result<(), Closed>> + Send + 'a;
 
-    fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys>;
+    fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> UserKeys;
+
+    fn observe_refusal(&self, host: IpAddr, refused: Refused<'_>);
 
     fn observe(&self, event: Event);
 }
 
-/// The reason why a connection is closed, for the log.
-#[derive(Debug)]
-pub struct Closed(Box<Ended>);
-
-impl Closed {
-    pub fn because(reason: impl ToString) -> Self {
-        Ended::Service(reason.to_string()).into()
-    }
-}
-
-impl From<Ended> for Closed {
-    fn from(ended: Ended) -> Self {
-        Self(Box::new(ended))
-    }
+/// A client that the listener has not let in.
+pub enum Refused<'a> {
+    Handshake { reason: String },
+    Login { user: Option<&'a str>, reason: &'a str },
 }
 
 impl Server {
@@ -85,15 +80,26 @@ impl<R: Relay> Handler for Relayed<R> {
         self.relay.observe(event);
     }
 
+    fn report_end(&self, peer: SocketAddr, error: &Ended) {
+        let refused = match error {
+            Ended::Tls(_) => Refused::Handshake { reason: error.to_string() },
+            Ended::Unauthenticated(denial) => {
+                Refused::Login { user: denial.user.as_deref(), reason: &denial.reason }
+            }
+            _ => return,
+        };
+        self.relay.observe_refusal(peer.ip().to_canonical(), refused);
+    }
+
     async fn handle(link: &Link<'_, Self>, frames: &mut Frames, writer: Writer) -> Result<(), Ended> {
         let Self { relay, responses } = &*link.shared.service;
         let account = &Account::new(Arc::clone(responses), usize::MAX);
         let unbuffered = std::mem::replace(&mut frames.reader, Box::new(tokio::io::empty()));
         frames.reader = Box::new(BufReader::with_capacity(BUFFER_BYTES, unbuffered));
-        relay
+        let relayed = relay
             .relay(Requests { link, frames, has_closed: false }, Responses { link, writer, account })
-            .await
-            .map_err(|closed| *closed.0)
+            .await;
+        frames.login.check_mechanism().and(relayed.map_err(|closed| *closed.0))
     }
 }
 
@@ -129,58 +135,6 @@ pub enum Received<'a> {
     Stopping,
 }
 
-/// A request for the authentication, with its response.
-pub struct LoginStep {
-    head: RequestHead,
-    answered: Answered,
-    /// The client, if it is authenticated by this step.
-    pub identity: Option<Identity>,
-}
-
-impl LoginStep {
-    /// Lets the login fail after all. Only the log shows the problem.
-    pub async fn refuse(&mut self, problem: String) {
-        self.answered = refused(problem).await;
-    }
-
-    /// Returns the whole frame of the response, and the reason to close the connection after it.
-    pub fn finish(self) -> Result<(Bytes, Option<Closed>), Closed> {
-        let frame = response::encode(self.head.version, self.head.correlation_id, &self.answered.response);
-        Ok((frame.map_err(Ended::from)?, self.answered.refusal.map(Closed::from)))
-    }
-}
-
-/// A client, as far as the listener has authenticated it.
-pub struct Identity {
-    pub principal: Principal,
-    /// The mechanism and the message of a login that can be repeated elsewhere.
-    presented: Option<(&'static str, Secret)>,
-}
-
-impl Identity {
-    /// Returns these settings with the client's own password or token as the login, if both sides allow this.
-    pub fn presented_with(&self, security: &Security) -> Option<Security> {
-        let (mechanism, message) = self.presented.clone()?;
-        security.presenting(mechanism, message)
-    }
-}
-
-/// The keys for the password of a login, which take milliseconds to derive. The password may be in a file that changes.
-#[derive(Default)]
-pub struct DerivedKeys(Mutex<BTreeMap<ScramMechanism, (Secret, ScramKeys)>>);
-
-impl DerivedKeys {
-    pub fn of(&self, login: &Security, mechanism: ScramMechanism) -> Option<ScramKeys> {
-        let (password, mut known) =
-            (login.password()?, self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        if known.get(&mechanism).is_none_or(|(its, _)| *its != password) {
-            let keys = ScramKeys::of_password(mechanism, &password.0)?;
-            known.insert(mechanism, (password, keys));
-        }
-        known.get(&mechanism).map(|(_, keys)| keys.clone())
-    }
-}
-
 /// The reading half of a connection.
 pub struct Requests<'a, R> {
     link: &'a Link<'a, Relayed<R>>,
@@ -199,13 +153,18 @@ impl<'a, R: Relay> Requests<'a, R> {
         self.link.server_name.get().map(|name| name.trim_end_matches('.'))
     }
 
-    pub fn host(&self) -> std::net::IpAddr {
+    pub fn host(&self) -> IpAddr {
         self.link.client.peer.ip().to_canonical()
     }
 
     /// Returns the client without its credentials.
     pub fn identity(&self) -> Identity {
         Identity { principal: self.frames.login.principal().clone(), presented: None }
+    }
+
+    /// Lets the connection go on after the server has begun to shut down, until this value is true.
+    pub fn stop_with(&mut self, stopped: watch::Receiver<bool>) {
+        self.frames.stopped = stopped;
     }
 
     pub fn awaits_login(&self) -> bool {
@@ -217,10 +176,16 @@ impl<'a, R: Relay> Requests<'a, R> {
         let Some(Taken { frame: bytes, held }) = self.frames.next(self.link).await? else {
             return Ok(if *self.frames.stopped.borrow() { Received::Stopping } else { Received::Closed });
         };
-        let (key, version, correlation_id) = request::fixed_part(&bytes).map_err(Ended::from)?;
         let reserved = Reserved { account: &self.link.account, bytes: held };
-        let frame = Frame { key, version, correlation_id, bytes, reserved };
         let was_known = self.frames.login.is_complete();
+        if self.frames.login.expects_bare() {
+            let step = Box::pin(self.log_in_bare(bytes)).await?;
+            drop(reserved);
+            self.frames.admitted(self.link, was_known);
+            return Ok(Received::Login(step));
+        }
+        let (key, version, correlation_id) = request::fixed_part(&bytes).map_err(Ended::from)?;
+        let frame = Frame { key, version, correlation_id, bytes, reserved };
         let received = match ApiKey::from_number(key) {
             Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => {
                 Received::Login(Box::pin(self.log_in(frame)).await?)
@@ -290,34 +255,19 @@ impl<'a, R: Relay> Requests<'a, R> {
     }
 
     async fn log_in(&mut self, mut frame: Frame<'a>) -> Result<Box<LoginStep>, Closed> {
-        let Decoded { head, request } = self.decode(&mut frame).await?;
-        let (login, relay) = (&mut self.frames.login, &self.link.shared.service.relay);
-        let repeatable = login.repeatable();
-        let keys = |mechanism, user: &str| relay.scram_keys(mechanism, user);
-        let Some(answered) = login.response(&request, head.version, keys).await? else {
-            let answered = Answered { response: without_sasl(head.key), refusal: None };
-            return Ok(Box::new(LoginStep { head, answered, identity: None }));
-        };
-        let identity = match request {
-            Request::SaslAuthenticate(last) if answered.refusal.is_none() && !login.is_under_way() => {
-                let message = Secret(String::from_utf8_lossy(&last.auth_bytes).into_owned());
-                Some(Identity {
-                    presented: repeatable.map(|mechanism| (mechanism, message)),
-                    ..self.identity()
-                })
-            }
-            _ => None,
-        };
-        Ok(Box::new(LoginStep { head, answered, identity }))
+        let (request, relay) = (self.decode(&mut frame).await?, &self.link.shared.service.relay);
+        Ok(LoginStep::of_request(&mut self.frames.login, request, &|mechanism, user| {
+            relay.scram_keys(mechanism, user)
+        })
+        .await?)
     }
-}
 
-/// Returns Kafka's response to a login at a listener that has none.
-fn without_sasl(key: ApiKey) -> Response {
-    let code = ErrorCode::IllegalSaslState.number();
-    match key {
-        ApiKey::SaslHandshake => SaslHandshakeResponse::default().with_error_code(code).into(),
-        _ => SaslAuthenticateResponse::default().with_error_code(code).into(),
+    async fn log_in_bare(&mut self, message: Bytes) -> Result<Box<LoginStep>, Closed> {
+        let relay = &self.link.shared.service.relay;
+        Ok(LoginStep::of_message(&mut self.frames.login, None, &message, &|mechanism, user| {
+            relay.scram_keys(mechanism, user)
+        })
+        .await?)
     }
 }
 

@@ -4,8 +4,10 @@
 //! listener, and replaces the general one there.
 
 mod access;
+mod issuer_keys;
 mod login;
 mod names;
+mod plain;
 mod scram;
 mod tls;
 mod tokens;
@@ -18,16 +20,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 
 pub(super) use self::login::{Answered, Login, REQUEST_BYTES_MAX, refused};
-pub use self::scram::{ScramKeys, ScramMechanism};
+use self::plain::PlainUsers;
+pub use self::scram::{ScramKeys, ScramMechanism, UserKeys};
 pub(super) use self::tls::Tls;
 use self::tokens::Tokens;
 use super::Principal;
-use crate::properties::{JAAS, Properties, PropertyError, Secret};
+use crate::properties::{JAAS, Properties, PropertyError};
+use crate::tls::Validity;
 use crate::transport::{Reader, Writer};
 
 const SESSION: &str = "connections.max.reauth.ms";
+const PAGE: &str = "verbatim.status.page";
 
 /// The protocol of a listener, as in Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,9 +147,15 @@ impl ListenerProperties {
             .is_encrypted()
             .then(|| Tls::new(&properties, &self.0, listener, protocol))
             .transpose()?;
-        let sasl = protocol.is_authenticated().then(|| Sasl::new(&properties)).transpose()?;
+        let sasl =
+            protocol.is_authenticated().then(|| Sasl::new(&properties, &self.0, listener)).transpose()?;
         access::accept_default_principals(&properties);
-        Ok(Protection { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new) })
+        let has_local_page = match properties.text(&[PAGE]).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("public") => false,
+            Some("local") => true,
+            Some(_) => return Err(properties.wrong(PAGE, "local or public")),
+        };
+        Ok(Protection { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new), has_local_page })
     }
 
     /// Returns true if these are the properties of a whole broker or controller, not only those of listeners.
@@ -179,6 +191,7 @@ impl ListenerProperties {
 pub struct Protection {
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) sasl: Option<Arc<Sasl>>,
+    has_local_page: bool,
 }
 
 /// A connection after its TLS handshake, if it has one.
@@ -215,6 +228,41 @@ impl Protection {
         let server_name = stream.get_ref().1.server_name().map(str::to_owned);
         let (reader, writer) = tokio::io::split(stream);
         Ok(Accepted { reader: Box::new(reader), writer: Box::new(writer), principal, server_name })
+    }
+
+    /// Returns true if a listener for HTTP shows its status page only to this machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_local_page(&self) -> bool {
+        self.has_local_page
+    }
+
+    /// Returns the validity of the certificate that the next client gets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn validity(&self) -> Option<Validity> {
+        self.tls.as_ref()?.validity()
+    }
+
+    /// Reads the users of PLAIN and the certificate again.
+    #[doc(hidden)]
+    pub fn refresh(&self) -> Result<(), PropertyError> {
+        self.sasl.iter().flat_map(|sasl| &sasl.users).try_for_each(PlainUsers::refresh)?;
+        self.tls.iter().try_for_each(|tls| tls.refresh())
+    }
+
+    /// Returns the reason why the last read of the keys for tokens has failed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn issuer_failure(&self) -> Option<String> {
+        self.sasl.as_ref()?.tokens.as_ref()?.keys.failure()
+    }
+
+    /// Starts the task that keeps reading these keys.
+    pub(super) fn follow_issuer(&self, tasks: &mut JoinSet<()>) {
+        if let Some(tokens) = self.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
+            tasks.spawn(Arc::clone(&tokens.keys).keep_reading());
+        }
     }
 
     /// Returns the names of the SASL mechanisms.
@@ -269,15 +317,14 @@ impl Mechanism {
 /// The mechanisms of a listener with the users that its properties define.
 pub(super) struct Sasl {
     mechanisms: Vec<Mechanism>,
-    /// The passwords for PLAIN, in both [readings](Properties::former).
-    users: BTreeMap<String, [Secret; 2]>,
+    users: Option<PlainUsers>,
     tokens: Option<Tokens>,
     /// The time after which clients must authenticate again, for the mechanisms that have one.
     sessions_max: BTreeMap<&'static str, Duration>,
 }
 
 impl Sasl {
-    fn new(properties: &Properties) -> Result<Self, PropertyError> {
+    fn new(properties: &Properties, all: &Properties, listener: &str) -> Result<Self, PropertyError> {
         const ENABLED: &str = "sasl.enabled.mechanisms";
         let expected = "a list of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
         let enabled = properties.text(&[ENABLED]).ok_or_else(|| {
@@ -300,10 +347,8 @@ impl Sasl {
         if mechanisms.is_empty() {
             return Err(properties.wrong(ENABLED, expected));
         }
-        let users = match mechanisms.contains(&Mechanism::Plain) {
-            true => plain_passwords(properties)?,
-            false => BTreeMap::new(),
-        };
+        let users =
+            mechanisms.contains(&Mechanism::Plain).then(|| PlainUsers::new(all, listener)).transpose()?;
         let has_tokens = mechanisms.contains(&Mechanism::OAuthBearer);
         let tokens = has_tokens
             .then(|| Tokens::new(&properties.within(Mechanism::OAuthBearer.name())?))
@@ -356,26 +401,4 @@ fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
         }
         _ => Ok(()),
     }
-}
-
-fn plain_passwords(properties: &Properties) -> Result<BTreeMap<String, [Secret; 2]>, PropertyError> {
-    let mut former = plain_users(&properties.former()).unwrap_or_default();
-    let both = |(user, password): (String, Secret)| {
-        let former = former.remove(&user).unwrap_or_else(|| password.clone());
-        (user, [password, former])
-    };
-    Ok(plain_users(properties)?.into_iter().map(both).collect())
-}
-
-fn plain_users(properties: &Properties) -> Result<BTreeMap<String, Secret>, PropertyError> {
-    const USERS: &str = "plain.sasl.jaas.config";
-    let options = properties.login_secrets(&[USERS, JAAS])?;
-    let user =
-        |(option, password): (String, Secret)| Some((option.strip_prefix("user_")?.to_owned(), password));
-    let users: BTreeMap<String, Secret> = options.into_iter().filter_map(user).collect();
-    if users.is_empty() {
-        let why = "PLAIN needs users, as in `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`";
-        return Err(PropertyError::missing(USERS, why));
-    }
-    Ok(users)
 }

@@ -14,6 +14,7 @@ use x509_parser::certificate::X509Certificate;
 
 use super::algorithms::{self, KEYS};
 use super::certificate::{check_period, names_issuer, parse};
+use super::validity::Validity;
 use crate::properties::PropertyError;
 use crate::properties::stores::{Key, Store, StoreContents};
 
@@ -55,6 +56,10 @@ impl Identities {
             Some((check_period(&own, UnixTime::now()).is_err(), own.is_ca()))
         });
         Ok(Self(usable))
+    }
+
+    pub(crate) fn validity(&self) -> Option<Validity> {
+        Validity::of(&self.0.first()?.cert)
     }
 
     fn signing_with(&self, schemes: &[SignatureScheme]) -> impl Iterator<Item = &Arc<CertifiedKey>> {

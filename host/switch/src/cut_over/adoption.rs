@@ -39,6 +39,8 @@ pub(super) struct Adoption {
     /// The identity of each transactional id at the target, with its timeout.
     pub(super) adopted: BTreeMap<String, (Identity, i32)>,
     pub(super) idle: Option<Idle>,
+    /// The reason why none can be adopted.
+    pub(super) impossible: Option<String>,
 }
 
 /// The transactional ids as they were handed over before the hold. This holds for those that no gateway has seen since.

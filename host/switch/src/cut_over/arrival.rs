@@ -14,7 +14,7 @@ use crate::gate::only_while;
 use crate::party::Party;
 use crate::report::Report;
 use crate::route::Arrival;
-use crate::{lock, named};
+use crate::{listed, lock};
 
 /// The time in which the gateways settle all groups.
 const GROUPS_MAX: Duration = Duration::from_secs(330);
@@ -83,6 +83,6 @@ impl CutOver {
                 awaited.remove(&report.address);
             }
         }
-        Ok(named(awaited).map(|late| format!("gateway {late} has not switched, and forwards nothing until it has; check its log, or restart it")))
+        Ok(listed(awaited).map(|late| format!("gateway {late} has not switched, and forwards nothing until it has; check its log, or restart it")))
     }
 }

@@ -11,8 +11,8 @@ use verbatim_mirror::selection::Selection;
 use super::CutOver;
 use crate::accesses::{Observation, Operation};
 use crate::era::ERAS;
+use crate::listed;
 use crate::movement::{Choice, Movement, Situation};
-use crate::named;
 use crate::party::Party;
 use crate::placement::{Division, Placement, groups_of};
 use crate::route::{Route, Stage};
@@ -123,7 +123,7 @@ impl CutOver {
         let names = Vec::from_iter(needed.iter().map(String::as_str));
         let mut copies = away.with_address(away.copies.describe(&names).await)?;
         copies.retain(|_, copy| copy.promoted_at.is_none());
-        match named(&needed - &copies.into_keys().collect()) {
+        match listed(&needed - &copies.into_keys().collect()) {
             Some(topics) => bail!(
                 "the last return is unfinished, so the moved waves get no new records of {topics}; first repeat it, with --back --wave {}",
                 situation.placement.ahead.len() + 1
@@ -243,7 +243,7 @@ fn check_selection(wish: &Wish<'_>, movement: &Movement, selected: &BTreeSet<Str
     if let Some(Choice::Named { topics, .. }) = &wish.wave {
         needed.extend(topics - &movement.earlier_topics);
     }
-    match named(&needed - selected) {
+    match listed(&needed - selected) {
         Some(topics) => bail!(
             "this wave needs {topics}, which --topics and --exclude leave out; select all topics of the migration for each wave"
         ),

@@ -9,13 +9,13 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use super::Scope;
 use crate::applications::Client;
 use crate::leaving::Leaving;
-use crate::named;
 use crate::party::Party;
 use crate::producer_ids::{ERA_MAX, at_client, is_carried};
 use crate::report::{LEVEL, Report, SWITCHING_LEVEL};
 use crate::route::{Route, Stage};
 use crate::survey::{FoundGroup, Survey, Transaction};
 use crate::waves::Waves;
+use crate::{listed, named};
 
 /// The age from which on the plan mentions an open transaction. It is only a hint, because it compares two clocks.
 const LONG_MS: u64 = 5_000;
@@ -50,7 +50,7 @@ pub(super) fn of_earlier_run(
     party: &Party,
     has_moved: bool,
 ) -> Findings {
-    let (to, left) = (&route.attempt.address, named(&scope.topics));
+    let (to, left) = (&route.attempt.address, listed(&scope.topics));
     let problem = match route.stage {
         _ if has_moved && !party.moves_route() => left.map(|topics| format!("the wave has moved already, but {topics} has not; check it with `verbatim verify`")),
         Stage::Promoting if route.attempt.party != *party => Some("another command is moving other applications; repeat this one afterwards".to_owned()),
@@ -114,7 +114,7 @@ impl Findings {
         let excluded =
             scope.excluded.select(survey.idle_topics.iter().map(|name| (name.as_str(), false))).topics;
         let lacking = Vec::from_iter(&(&survey.used_topics - &scope.topics) - &excluded).join(", ");
-        self.notes.extend(named(&survey.unselected).map(|topics| format!(
+        self.notes.extend(listed(&survey.unselected).map(|topics| format!(
             "these topics stay at the source, and gateways will not create them at the target: {topics}; their applications must not use a gateway before they have moved too"
         )));
         self.problems.extend((!lacking.is_empty()).then(|| format!(
@@ -179,7 +179,7 @@ impl Findings {
                 "the group {id} has members of both group protocols; complete its upgrade before the cut-over"
             ));
         }
-        if let Some(members) = named(bypassing) {
+        if let Some(members) = listed(bypassing) {
             self.bypassing.push(format!("group {id}: {members}"));
             self.waits.push(format!(
                 "{members} of the group {id} reads without a gateway; give it a gateway's address, or stop it"
@@ -188,6 +188,10 @@ impl Findings {
     }
 
     pub(super) fn add_gateways(&mut self, reports: &[Report], target: &str, is_wave: bool) {
+        let fragile = BTreeSet::from_iter(reports.iter().flat_map(|report| &report.fragile_applications));
+        self.notes.extend(listed(fragile).map(|names| format!(
+            "these applications commit offsets in transactions with librdkafka, which can hang when a gateway ends: {names}; give their producers metadata.recovery.strategy=none"
+        )));
         for Report { address, checked, clients, level, .. } in reports {
             let lack = match *level {
                 ..SWITCHING_LEVEL => Some("can lose records after a switch"),

@@ -28,6 +28,7 @@ impl CutOver {
     async fn write_handover(&self, scope: &Scope) -> anyhow::Result<()> {
         let (Self { source, target, .. }, route) = (self, self.own_route().await?);
         let (leaving, ids) = (self.leaving(&route)?, self.active_ids(&route));
+        self.immovable_producers(&route).map_or(Ok(()), |reason| Err(anyhow::Error::msg(reason)))?;
         let names = Vec::from_iter(scope.topics.iter().cloned());
         let copies = async { target.with_address(target.cluster.topics(Topics::Named(&names)).await) };
         let (mut survey, mut copies, needs, ()) = tokio::try_join!(

@@ -43,7 +43,7 @@ impl CutOver {
                     None
                 };
                 self.set_waits_for(
-                    [busy.clone(), unfinished.clone()]
+                    [busy.clone().filter(|_| is_due), unfinished.clone()]
                         .into_iter()
                         .flatten()
                         .reduce(|one, other| format!("{one}, and {other}")),

@@ -15,8 +15,7 @@ use crate::producer_ids::ASSIGNED_MAX;
 use crate::report::Report;
 use crate::route::{Attempt, Route, Stage};
 use crate::timings::timings;
-use crate::usage::Resource;
-use crate::{lock, named, settlement, survey};
+use crate::{listed, lock, named, settlement, survey};
 
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// A transaction counts as long if it takes more than this part of a hold.
@@ -180,7 +179,8 @@ impl CutOver {
         scope: &Scope,
     ) -> anyhow::Result<Option<Obstacle>> {
         let (leaving, busy) = (self.leaving(route)?, self.await_drained(route).await?);
-        let (found, survey) = self.examine(&leaving, route, &self.reports(route)?, scope).await?;
+        let (mut found, survey) = self.examine(&leaving, route, &self.reports(route)?, scope).await?;
+        found.problems.extend(self.immovable_producers(route));
         if !found.problems.is_empty() {
             return Ok(Some(Obstacle::Lasting(found.problems.join("; "))));
         } else if let Some(waits) = (!found.waits.is_empty()).then(|| found.waits.join("; ")).or(busy) {
@@ -209,6 +209,7 @@ impl CutOver {
         // Clients and gateways come and go during a long wait.
         let mut found = Findings::default();
         found.add_gateways(&self.reports(route)?, self.other().id().await?, self.movement.is_some());
+        found.problems.extend(self.immovable_producers(route));
         if !found.problems.is_empty() {
             return Ok(Some(Obstacle::Lasting(found.problems.join("; "))));
         } else if let Some(obstacle) = self.obstacle_of_wave(route, scope).await? {
@@ -252,9 +253,8 @@ impl CutOver {
                 ))));
             }
         }
-        let ids = Vec::from_iter(self.home.used_by(&self.party, Resource::TransactionalId, 0));
-        let there = self.target.transactions(&ids).await?;
-        let open = named(there.iter().filter(|(_, found)| found.is_open()).map(|(id, _)| id));
+        let there = self.target.transactions(&self.moving_ids()).await?;
+        let open = listed(there.iter().filter(|(_, found)| found.is_open()).map(|(id, _)| id));
         Ok(open.map(|ids| {
             Obstacle::Passing(format!(
                 "another producer uses the transactional id {ids} at {}; stop it",

@@ -83,7 +83,7 @@ impl CutOver {
         let (listed, groups) =
             (self.target.with_address(self.target.cluster.list_groups().await)?, self.groups());
         let busy = listed.groups.iter().filter(|(id, group)| group.has_members && groups.contains(*id));
-        if let Some(busy) = named(busy.map(|(id, _)| id)) {
+        if let Some(busy) = crate::listed(busy.map(|(id, _)| id)) {
             return Ok(Some(Obstacle::Passing(format!(
                 "the group {busy} has members at {to} already; stop them"
             ))));

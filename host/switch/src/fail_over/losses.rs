@@ -78,7 +78,7 @@ impl Losses {
             raise(&mut known, partition, end);
         }
         let ends = log_ends(site, topics.iter().filter(|topic| used.contains(&topic.name))).await?;
-        let unknown = if called.is_complete() { 0 } else { command.lost_records_max.unwrap_or(0) };
+        let unknown = if called.is_complete() { 0 } else { command.assurances.lost_records_max.unwrap_or(0) };
         let ids = BTreeMap::from_iter(topics.iter().map(|topic| (&topic.name, topic.id.to_string())));
         let is_same = |lost: &&LostOffsets| ids.get(&lost.topic) == earlier.topic_ids.get(&lost.topic);
         let begun = earlier.offsets.iter().filter(is_same).map(|lost| (lost.partition(), lost.from));

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::FailOver;
 use crate::last_report::LastReport;
-use crate::named;
+use crate::listed;
 use crate::report::gateway_of;
 use crate::route::{Route, Stage};
 use crate::timings::timings;
@@ -59,7 +59,7 @@ impl Reports {
     }
 
     pub(super) fn refusal(&self) -> String {
-        let who = named(self.silent.iter().flatten())
+        let who = listed(self.silent.iter().flatten())
             .map_or_else(|| "no gateway has".to_owned(), |names| format!("gateway {names} has not"));
         format!(
             "{who} reported which offsets its clients know, so consumers could skip new records; let it reach the remaining cluster and repeat the command, or, if it was killed or restarted, add --lost-records-max with the most records that one partition can have lost"

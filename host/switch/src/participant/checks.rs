@@ -21,13 +21,15 @@ use crate::report::Checked;
 use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::usage::Resource;
-use crate::{lock, named};
+use crate::{listed, lock, named};
 
 /// The intervals between two checks without a problem, and with one.
 const USUAL: Duration = Duration::from_secs(60);
 const SOON: Duration = Duration::from_secs(3);
 const CONCURRENT_MAX: usize = 16;
 const PROBLEMS_MAX: usize = 100;
+/// A report is one record. The plan compares all permissions of the clients by itself.
+const LACKING_MAX: usize = 500;
 
 /// The settings with which a client reaches the cluster that it uses and the other one, or the reason why it has none.
 #[derive(Clone, Debug)]
@@ -130,14 +132,16 @@ async fn check_own(
         })?;
     }
     let Some(used) = used else { return Ok(()) };
-    here.transactions(&used.transactional_ids)
-        .await
-        .context("its own user needs Describe on the transactional ids")?;
+    if let Err(error) = here.transactions(&used.transactional_ids).await
+        && here.shortcoming().await?.is_none()
+    {
+        return Err(error.context("its own user needs Describe on the transactional ids"));
+    }
     let state = [STATE_TOPIC, GATEWAYS_TOPIC].map(str::to_owned);
     let mut lacking = there.with_address(denied_topics(&there.cluster, &state, &[READ, WRITE]).await)?;
     lacking.extend(there.with_address(denied_topics(&there.cluster, &used.topics, &[READ]).await)?);
     lacking.extend(there.with_address(denied_groups(&there.cluster, &used.groups).await)?);
-    if let Some(lacking) = named(lacking) {
+    if let Some(lacking) = listed(lacking.iter().take(LACKING_MAX)) {
         bail!("its own user lacks {lacking} at {}; grant it", there.address());
     }
     if is_protected {

@@ -165,6 +165,8 @@ impl Following<'_, '_> {
             is_drained: own.gate.is_drained(),
             checked: lock(&own.checked).clone(),
             clients: presence.clients.iter().take(CLIENTS_MAX).cloned().collect(),
+            omitted_clients: presence.clients.len().saturating_sub(CLIENTS_MAX),
+            fragile_applications: presence.fragile_applications.iter().take(CLIENTS_MAX).cloned().collect(),
             level: LEVEL,
             lacks_wave: own.gate.eras().failure.is_some(),
             connections: presence.connections,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 var (
@@ -81,14 +82,17 @@ func (a application) options(more ...kgo.Opt) []kgo.Opt {
 	if authority, err := os.ReadFile(os.Getenv("LIVE_AUTHORITY")); err == nil {
 		trusted := x509.NewCertPool()
 		trusted.AppendCertsFromPEM(authority)
-		more = append(more, kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}))
+		user, err := os.ReadFile("user")
+		a.check(err)
+		login := scram.Auth{User: string(user), Pass: "secret"}.AsSha512Mechanism()
+		more = append(more, kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}), kgo.SASL(login))
+	} else {
+		// A load balancer without gateways closes new connections.
+		more = append(more, kgo.AlwaysRetryEOF(), kgo.SASL(plain.Auth{User: "limited", Pass: "secret"}.AsMechanism()))
 	}
 	return append(more,
 		kgo.SeedBrokers(strings.Split(a.bootstrap, ",")...),
-		// A load balancer without gateways closes new connections.
-		kgo.AlwaysRetryEOF(),
 		kgo.ClientID(a.name),
-		kgo.SASL(plain.Auth{User: "limited", Pass: "secret"}.AsMechanism()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)),
 	)

@@ -8,10 +8,11 @@ use verbatim_client::cluster::{Cluster, id_text};
 use verbatim_mirror::direct::Role as DirectRole;
 use verbatim_mirror::mirror::stranded::Finder;
 use verbatim_mirror::selection::Selection;
+use verbatim_protocol::names::all_of;
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::having;
-use crate::migration::clusters::{Client, named};
+use crate::migration::clusters::Client;
 use crate::migration::config::MigrationConfig;
 use crate::migration::leftovers::LeftBehind;
 use crate::migration::roles::{Role, Roles};
@@ -47,7 +48,7 @@ pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyh
     ensure!(
         copies.is_empty(),
         "nothing was changed: {} is being copied in the other direction; check whether --source and --target are swapped. If that copy is a standby, the promotion cannot be undone; return with --back",
-        named(&copies)
+        all_of(&copies)
     );
     let mut promoted = having(roles, |role| {
         matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
@@ -64,13 +65,13 @@ pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyh
     ensure!(
         promoted.is_empty(),
         "nothing was changed: the promotion of {} cannot be undone; complete the migration and return with --back, or exclude these topics",
-        named(&promoted)
+        all_of(&promoted)
     );
     let exact = having(roles, |role| *role == Role::ExactCopy);
     ensure!(
         exact.is_empty() || config.direct().is_none(),
         "nothing was changed: {} has exact copies; omit --direct and --back",
-        named(&exact)
+        all_of(&exact)
     );
     Ok(())
 }

@@ -11,8 +11,9 @@ use tokio::time::Instant;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, ClusterError, Outcome, Permit};
 use verbatim_mirror::direct::Additions;
+use verbatim_protocol::names::all_of;
 
-use crate::migration::clusters::{Client, named};
+use crate::migration::clusters::Client;
 use crate::migration::config::MigrationConfig;
 use crate::migration::groups::{self, Groups};
 use crate::migration::report::Report;
@@ -70,7 +71,7 @@ pub(super) async fn idle_groups(
     ensure!(
         active.is_empty(),
         "nothing was changed: consumers of {} read the copies; stop them first",
-        named(&active)
+        all_of(&active)
     );
     Ok(all)
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
 use verbatim_mirror::selection::Selection;
-use verbatim_protocol::names::RECEIPT_PREFIX;
+use verbatim_protocol::names::{RECEIPT_PREFIX, all_of};
 use verbatim_switch::streams_group;
 
-use crate::migration::clusters::{Clusters, named};
+use crate::migration::clusters::Clusters;
 use crate::migration::config::MigrationConfig;
 use crate::migration::groups::{self, Groups};
 use crate::migration::plan::{Plan, Step};
@@ -50,7 +50,7 @@ pub(super) async fn check(
     }
     plan.notes.extend(
         (!others.is_empty())
-            .then(|| format!("--groups leaves out {}, with offsets for these topics", named(&others))),
+            .then(|| format!("--groups leaves out {}, with offsets for these topics", all_of(&others))),
     );
     (plan.groups, plan.other_groups) = (groups, others);
     Ok(())
@@ -69,7 +69,7 @@ fn split(moving: &Groups, selected: &BTreeSet<&str>) -> Vec<(String, bool)> {
             format!(
                 "the selection lacks {}, which the group {} also reads",
                 topics.join(", "),
-                named(groups)
+                all_of(groups)
             ),
             false,
         )

@@ -8,10 +8,11 @@ use futures_util::stream::iter;
 use verbatim_client::BoxFuture;
 use verbatim_mirror::mirror::stranded::{Finder, Stranded};
 use verbatim_mirror::selection::Selection;
+use verbatim_protocol::names::all_of;
 
 use super::direction::SWAPPED;
 use super::logs::{ByTopic, Logs};
-use crate::migration::clusters::{Clusters, named};
+use crate::migration::clusters::Clusters;
 use crate::migration::config::MigrationConfig;
 use crate::migration::plan::{Plan, Step};
 use crate::migration::roles::{Role, Roles, Topic};
@@ -93,7 +94,7 @@ pub(super) async fn steps(
             }
         });
     }
-    plan.problems.extend(problems.iter().map(|(text, names)| format!("{}: {text}", named(names))));
+    plan.problems.extend(problems.iter().map(|(text, names)| format!("{}: {text}", all_of(names))));
     if let Err(error) = save(&back, &mut plan.stranded, config.stranded_file.as_deref()).await {
         plan.problems.push(format!("{error:#}"));
     }
@@ -112,7 +113,7 @@ fn warn_of_longer(roles: &Roles, logs: &ByTopic, steps: &[Step], plan: &mut Plan
     plan.notes.extend((!longer.is_empty()).then(|| {
         format!(
             "warning: {} ends later at {} than at {}; before you delete anything, {SWAPPED}",
-            named(&longer),
+            all_of(&longer),
             plan.target,
             plan.source
         )
@@ -132,7 +133,7 @@ fn explain(config: &MigrationConfig, kept: &[&str], plan: &mut Plan) {
     if !kept.is_empty() {
         plan.problems.push(format!(
             "{}: {} has offsets that {} never got, and cannot be continued; only if applications are to use it again, {save}add --replace {} to delete the topic there and copy it again",
-            named(kept),
+            all_of(kept),
             plan.target,
             plan.source,
             if kept.len() > 3 { "PATTERN".to_owned() } else { kept.join(",") }

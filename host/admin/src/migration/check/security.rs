@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use verbatim_client::cluster::Acl;
 use verbatim_mirror::inventory::{Item, Kind, Note, State};
 use verbatim_mirror::mirror::Inspector;
 
@@ -11,7 +12,13 @@ use crate::migration::plan::{ChangeKind, MOVED, Plan};
 use crate::migration::roles::{Role, Roles};
 use crate::migration::security::catch_up;
 
-pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters, roles: &Roles, plan: &mut Plan) {
+/// Returns the ACLs that the migration creates.
+pub(super) async fn check(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    plan: &mut Plan,
+) -> BTreeSet<Acl> {
     let both = (&clusters.source.cluster, &clusters.target.cluster);
     let (mirror, mut items) = (plan.mirror(config, &MOVED), Vec::new());
     let moved = BTreeSet::from_iter(plan.with(&MOVED));
@@ -24,7 +31,8 @@ pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters, roles: 
     if !others.is_empty() {
         (items, plan.additions) = Inspector::security(&mirror, both, &others, true).await;
     }
-    items.extend(catch_up(config, both, roles, true).await);
+    let (late_items, late) = catch_up(config, both, roles, true).await;
+    items.extend(late_items);
     let mut known = BTreeSet::new();
     items.retain(|item| known.insert((item.kind, item.name.clone())));
     let is_host_away = plan.host.is_some() && roles.has_records;
@@ -46,6 +54,7 @@ pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters, roles: 
             named(&standby)
         ));
     }
+    &plan.additions.acls | &late.acls
 }
 
 /// Names what the topics that have moved lack, although this run does not copy it.
@@ -67,5 +76,5 @@ fn entry(item: &Item) -> String {
 }
 
 fn described(items: &[Item], is_meant: impl Fn(State) -> bool) -> Vec<String> {
-    Note::all(items.iter().filter(|item| is_meant(item.state))).iter().map(ToString::to_string).collect()
+    Note::complete(items.iter().filter(|item| is_meant(item.state))).iter().map(ToString::to_string).collect()
 }

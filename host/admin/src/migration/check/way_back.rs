@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use verbatim_client::cluster::ClusterError;
 use verbatim_mirror::mirror::Inspector;
 use verbatim_protocol::ApiKey;
+use verbatim_protocol::names::all_of;
 
-use crate::migration::clusters::{Clusters, named};
+use crate::migration::clusters::Clusters;
 use crate::migration::config::MigrationConfig;
 use crate::migration::plan::Plan;
 
@@ -35,11 +36,11 @@ pub(super) async fn check(
     }
     for ((is_possible, reason), topics) in found {
         let text =
-            format!("{from} cannot keep a standby of {}: {reason}, or omit --keep-standby", named(&topics));
+            format!("{from} cannot keep a standby of {}: {reason}, or omit --keep-standby", all_of(&topics));
         match is_possible {
             true => plan
                 .notes
-                .push(format!("warning: the standby of {} at {from} is limited: {reason}", named(&topics))),
+                .push(format!("warning: the standby of {} at {from} is limited: {reason}", all_of(&topics))),
             false if has_pending => plan.problems.push(text),
             // A promotion that has begun must still be completed.
             false => plan.notes.push(format!("warning: {text}")),

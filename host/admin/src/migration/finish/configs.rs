@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use verbatim_mirror::mirror::Inspector;
+use verbatim_protocol::names::all_of;
 
 use super::Moved;
-use crate::migration::clusters::{Clusters, named};
+use crate::migration::clusters::Clusters;
 use crate::migration::last_look::settings;
 use crate::migration::report::Report;
 use crate::migration::roles::{Role, Topic};
@@ -43,7 +44,7 @@ impl Moved<'_> {
             // Otherwise, the next run compares again.
             let _ = target.copies.record_source_configs(removals).await;
         }
-        report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} since the cut-over: {}; if that is meant for the topics in use, change them at {to} too, and otherwise take it back", named(&late))));
+        report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} since the cut-over: {}; if that is meant for the topics in use, change them at {to} too, and otherwise take it back", all_of(&late))));
         report.problems.extend(lacking.map(|lacking| format!("after the promotion, {lacking}; make both clusters agree with kafka-acls.sh or kafka-configs.sh")));
         Ok(())
     }
@@ -87,7 +88,7 @@ impl Moved<'_> {
         }
         report.notes.extend(
             (!different.is_empty())
-                .then(|| format!("the clusters have different values for {}", named(&different))),
+                .then(|| format!("the clusters have different values for {}", all_of(&different))),
         );
     }
 

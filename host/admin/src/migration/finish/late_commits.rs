@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use verbatim_client::cluster::GroupOffset;
 use verbatim_mirror::direct::Mandate;
-use verbatim_protocol::names::RECEIPT_PREFIX;
+use verbatim_protocol::names::{RECEIPT_PREFIX, all_of};
 
 use super::Moved;
-use crate::migration::clusters::{Clusters, named};
+use crate::migration::clusters::Clusters;
 use crate::migration::groups::{self, Groups, offsets};
 use crate::migration::report::Report;
 use crate::offsets::Ends;
@@ -59,16 +59,16 @@ impl Moved<'_> {
             ours.keys().filter(|id| self.promoted.is_none() && is_unexplained(id, &ours, &theirs)),
         );
         report.notes.extend((!ahead.is_empty()).then(|| format!(
-            "warning: {} is further at {to} than at {from}; if it started there without its offsets, it has skipped records", named(&ahead)
+            "warning: {} is further at {to} than at {from}; if it started there without its offsets, it has skipped records", all_of(&ahead)
         )));
         report.problems.extend((!active.is_empty()).then(|| {
             format!(
                 "consumers are still active at {from} in {}; stop them, and repeat the command",
-                named(&active)
+                all_of(&active)
             )
         }));
         report.problems.extend((!behind.is_empty()).then(|| {
-            format!("{} has committed at {from} after the cut-over, so records may be read twice; check its offsets at {to} with kafka-consumer-groups.sh", named(&behind))
+            format!("{} has committed at {from} after the cut-over, so records may be read twice; check its offsets at {to} with kafka-consumer-groups.sh", all_of(&behind))
         }));
         Ok(())
     }

@@ -6,9 +6,10 @@ use futures_util::TryFutureExt as _;
 use verbatim_client::cluster::TopicInfo;
 use verbatim_mirror::direct::Described;
 use verbatim_mirror::mirror::stranded::Finder;
+use verbatim_protocol::names::all_of;
 
 use super::Moved;
-use crate::migration::clusters::{Client, Clusters, named};
+use crate::migration::clusters::{Client, Clusters};
 use crate::migration::report::{MovedTopic, Report};
 use crate::migration::roles::{Role, Topic};
 use crate::offsets::{Ends, by_topic, ends};
@@ -40,7 +41,7 @@ impl Moved<'_> {
             }
         }
         report.problems.extend((!narrow.is_empty()).then(|| format!(
-            "{} has got more partitions at {} after the cut-over; add them at {} with kafka-topics.sh --alter", named(&narrow), source.address(), target.address()
+            "{} has got more partitions at {} after the cut-over; add them at {} with kafka-topics.sh --alter", all_of(&narrow), source.address(), target.address()
         )));
         let (from, to) = (source.address(), target.address());
         let caution = match self.config.live {
@@ -53,7 +54,7 @@ impl Moved<'_> {
             "records have reached {from} after the cut-over, and were not copied: {}; stop their producers, save the records with --back \
              --dry-run --save-stranded FILE, and produce them once with `verbatim replay FILE --bootstrap-server {to}`{caution}; this message \
              may remain afterwards",
-            named(&stranded)
+            all_of(&stranded)
         )));
         let copies =
             self.topics.iter().filter_map(|topic| Some((topic.name().to_owned(), topic.copy.clone()?)));
@@ -114,7 +115,7 @@ pub(in crate::migration) fn repeated(
         format!(
             "a paused command has stored records a second time at {}: {}; consumers must skip these offsets, except for any records that applications have written in between",
             target.address(),
-            named(&all)
+            all_of(&all)
         )
     })
 }

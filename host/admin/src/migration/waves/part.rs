@@ -59,7 +59,7 @@ fn check(config: &MigrationConfig, movement: &Movement) -> anyhow::Result<()> {
     ensure!(
         unknown.is_empty() || movement.is_done || movement.is_return(),
         "no gateway has seen the application {}; --dry-run without --wave lists the names; for one that has not run yet, write application:NAME",
-        named(&unknown)
+        verbatim_protocol::names::all_of(&unknown)
     );
     Ok(())
 }

@@ -8,7 +8,7 @@ use verbatim_switch::Client;
 use super::{Forwarder, upstream};
 use crate::franz_go::Release;
 use crate::translation::offers;
-use crate::versions;
+use crate::{librdkafka, versions};
 
 impl<'a> Forwarder<'a> {
     pub(super) async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
@@ -16,6 +16,10 @@ impl<'a> Forwarder<'a> {
         let mut era = eras.of(&self.client(&frame.bytes).application()).unwrap_or(&eras.rest);
         let franz_go = Release::of(&frame.bytes);
         self.session.needs_substitute = franz_go.is_some();
+        self.is_librdkafka |= librdkafka::has_sent(&frame.bytes);
+        if self.is_librdkafka && self.session.is_for_first_of_several(era) {
+            self.requests.stop_with(shared.last_connections.signal());
+        }
         let mut known = self.session.versions(era).await;
         // Before its login, a client may belong to either cluster.
         if known.is_err()

@@ -83,7 +83,7 @@ impl<'a> Forwarder<'a> {
         sent: &Forwarded<'a>,
         stayed: &Stayed,
         topics: &[&str],
-    ) -> Result<BTreeMap<String, String>, Closed> {
+    ) -> Result<BTreeMap<String, Option<String>>, Closed> {
         let is_unknown = match sent.split() {
             Some((split, name)) if split.is_away(name) => split.decide_for_home(topics).await.is_err(),
             _ => false,
@@ -96,7 +96,7 @@ impl<'a> Forwarder<'a> {
         let suspects = topics.iter().filter(|topic| stayed.contains(topic) || is_foreign(topic));
         let missing =
             self.missing(&sent.era, stayed, suspects.map(|topic| (*topic).to_owned()).collect()).await?;
-        let explained = missing.into_iter().map(|topic| {
+        let explained = missing.into_iter().map(|(topic, is_denied)| {
             let text = match sent.split().filter(|_| is_foreign(&topic)) {
                 // Its readers wait for the mirror, which has a problem of its own.
                 Some((split, name)) if split.is_away(name) => {
@@ -108,35 +108,36 @@ impl<'a> Forwarder<'a> {
                 Some((split, name)) => {
                     misplaced::report(self.shared, split, name, (Operation::Write, &topic))
                 }
+                None if is_denied => return (topic, None),
                 None => {
                     self.shared.problems.set(&format!("topic {topic}"), Some(STAYED), STAYED_REMEDY);
                     format!("{topic}: {STAYED}. {STAYED_REMEDY}")
                 }
             };
-            (topic, text)
+            (topic, Some(text))
         });
         Ok(explained.collect())
     }
 
-    /// Returns those of these topics that the cluster lacks.
+    /// Returns those of these topics that the cluster may lack, each with true if the client may not describe it.
     async fn missing(
         &mut self,
         era: &Era,
         stayed: &Stayed,
         topics: BTreeSet<String>,
-    ) -> Result<BTreeSet<String>, Closed> {
+    ) -> Result<BTreeMap<String, bool>, Closed> {
         if topics.is_empty() {
-            return Ok(topics);
+            return Ok(BTreeMap::new());
         }
         let described = self.describe(era, topics).await?;
-        let mut missing = BTreeSet::new();
+        let mut missing = BTreeMap::new();
         for topic in described.topics {
             let name = topic.name.unwrap_or_default().to_string();
             match ErrorCode::from_number(topic.error_code) {
                 Some(ErrorCode::None) => stayed.note_arrival(&name),
                 Some(ErrorCode::LeaderNotAvailable) => {}
                 // With any permission on the topic, a client may describe it. Create on the cluster is enough to create it.
-                _ => drop(missing.insert(name)),
+                code => _ = missing.insert(name, code == Some(ErrorCode::TopicAuthorizationFailed)),
             }
         }
         Ok(missing)

@@ -2,7 +2,7 @@
 //!
 //! A prefix remains a prefix, so that it also covers future topics and groups. It becomes a literal ACL for each copy
 //! where it would otherwise miss a renamed copy, or cover one that it does not cover at the source. So does `*`, which
-//! would cover everything else at the target.
+//! would cover everything else at the target, unless the [`whole`] cluster moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use verbatim_protocol::names::HOSTS_TOPIC;
 use verbatim_protocol::topic_properties::EXACT;
 
 use super::{CHANGES_MAX, Failure, Findings, Names, Round, SecurityAction, SecurityChange, failed};
+use crate::authorizer::{Index, Pattern};
 use crate::direct::protection;
 use crate::fence;
 use crate::groups::receipt_group;
@@ -21,6 +22,7 @@ use crate::mirror::partition_error::Side;
 mod strangers;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 const KIND: &str = "ACL";
 pub(super) const OPTION: &str = "--acls";
@@ -60,7 +62,12 @@ pub(super) async fn copy(
         round.target.check_may_change_acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     }
     let scope = scope(topics, groups(round, source.iter().chain(own.iter()).collect()).await?);
-    let mut wanted = translate(&source, &scope)?;
+    let unchanged = whole::acls(round, &scope, &source, &found).await.map_err(failed(
+        OPTION,
+        Side::Target,
+        "Describe",
+    ))?;
+    let mut wanted = &translate(&(&source - &unchanged), &scope)? | &unchanged;
     wanted.extend(
         source.iter().filter(|acl| is_for_future(acl, round) && may_stay_prefix(acl, &scope)).cloned(),
     );
@@ -75,7 +82,12 @@ pub(super) async fn copy(
     ))?;
     own.retain(|acl| found.contains(acl) || wanted.contains(acl));
     findings.same.extend(wanted.intersection(&found).map(ToString::to_string));
-    let Steps { ordered, kept } = steps(&scope, &wanted, &found, own);
+    let Steps { ordered, kept } = steps(
+        &strangers::with_unused(round, scope, &(&*own - &wanted) - &source).await?,
+        &wanted,
+        &found,
+        own,
+    );
     let changes = &mut findings.changes;
     changes.extend(kept);
     let mut refused: Vec<(Acl, String)> = Vec::new();
@@ -145,7 +157,7 @@ async fn groups(round: &Round<'_>, acls: Vec<&Acl>) -> Result<Vec<String>, Failu
     let listed = round.source.groups().await.map_err(failed(OPTION, Side::Source, "Describe"))?;
     let named = acls.into_iter().filter(|acl| acl.resource == Acl::GROUP && !acl.is_prefix);
     let all = listed.into_iter().map(|(group, _)| group).chain(named.map(|acl| acl.name.clone()));
-    Ok(all.filter(|group| round.groups.matches(group)).collect())
+    Ok(all.filter(|group| round.groups.matches(group) && !group.starts_with(HOSTS_TOPIC)).collect())
 }
 
 fn scope(topics: &Names, groups: Vec<String>) -> Scope {
@@ -158,16 +170,9 @@ fn scope(topics: &Names, groups: Vec<String>) -> Scope {
 
 /// Returns the ACLs that give each resource the same rules as at the source.
 fn translate(source: &BTreeSet<Acl>, scope: &Scope) -> Result<BTreeSet<Acl>, Failure> {
-    let mut by_pattern: BTreeMap<(i8, bool, &str), Vec<&Acl>> = BTreeMap::new();
-    for acl in source {
-        by_pattern.entry((acl.resource, acl.is_prefix, &acl.name)).or_default().push(acl);
-    }
-    let (mut wanted, mut stays) = (BTreeSet::new(), BTreeMap::new());
+    let (index, mut wanted, mut stays) = (Index::new(source), BTreeSet::new(), BTreeMap::new());
     for ((kind, copy), name) in scope {
-        let prefixes = (0..=name.len()).filter_map(|length| Some((*kind, true, name.get(..length)?)));
-        let patterns = prefixes.chain([(*kind, false, name.as_str()), (*kind, false, ALL)]);
-        let covering = patterns.filter_map(|pattern| by_pattern.get(&pattern)).flatten();
-        for acl in covering {
+        for acl in &index.covering(Pattern::literal(*kind, name)) {
             let stays =
                 covers(acl, *kind, copy) && *stays.entry(*acl).or_insert_with(|| may_stay_prefix(acl, scope));
             wanted.insert(if stays {
@@ -227,7 +232,7 @@ fn add_transactional_ids(
         return;
     }
     // Without any ACL, a topic may be open to everyone.
-    let (prefixes, literal): (Vec<&Acl>, Vec<&Acl>) = of_topics.partition(|acl| acl.is_prefix);
+    let (prefixes, literal): (Vec<&Acl>, Vec<&Acl>) = of_topics.partition(|acl| Pattern::of(acl).is_prefix);
     let literal: BTreeSet<&String> = literal.into_iter().map(|acl| &acl.name).collect();
     let is_open = users.contains(EVERYONE)
         || topics.any(|(kind, copy)| {
@@ -244,12 +249,12 @@ fn add_transactional_ids(
 
 /// Returns true if an ACL applies to the resource with this type and name.
 pub(super) fn covers(acl: &Acl, kind: i8, name: &str) -> bool {
-    acl.resource == kind && if acl.is_prefix { name.starts_with(&acl.name) } else { acl.name == name }
+    Pattern::of(acl).includes(Pattern::literal(kind, name))
 }
 
 /// Returns true if both ACLs apply to some resource.
 fn overlap(one: &Acl, other: &Acl) -> bool {
-    covers(one, other.resource, &other.name) || covers(other, one.resource, &one.name)
+    Pattern::of(one).overlaps(Pattern::of(other))
 }
 
 fn steps(scope: &Scope, wanted: &BTreeSet<Acl>, found: &BTreeSet<Acl>, own: &BTreeSet<Acl>) -> Steps {
@@ -257,11 +262,12 @@ fn steps(scope: &Scope, wanted: &BTreeSet<Acl>, found: &BTreeSet<Acl>, own: &BTr
     let covered = |acl: &Acl| {
         scope.range(resource(acl)..).next().is_some_and(|((kind, copy), _)| covers(acl, *kind, copy))
     };
-    let is_own_id =
-        |acl: &Acl| acl.resource == Acl::TRANSACTIONAL_ID && own.contains(acl) && !scope.is_empty();
-    let extra = found
-        .difference(wanted)
-        .filter(|acl| is_own_id(acl) || covered(acl) && (!acl.is_prefix || own.contains(*acl)));
+    let is_general =
+        |acl: &Acl| matches!(acl.resource, Acl::TRANSACTIONAL_ID | Acl::CLUSTER) || acl.name == ALL;
+    let is_own_general = |acl: &Acl| is_general(acl) && own.contains(acl) && !scope.is_empty();
+    let extra = found.difference(wanted).filter(|acl| {
+        is_own_general(acl) || covered(acl) && (!Pattern::of(acl).is_prefix || own.contains(*acl))
+    });
     // An earlier run may have created these permissions, and the source may have removed them together with a denial.
     let allowed: Vec<&Acl> =
         found.difference(wanted).filter(|acl| acl.allows && !own.contains(*acl)).collect();

@@ -3,19 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-};
+use bytes::Bytes;
+use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 use kafka_protocol::protocol::StrBytes;
-use ring::hmac;
 use tokio::time::Instant;
 use verbatim_protocol::api::{Request, Response};
 use verbatim_protocol::error::ErrorCode;
 
 use super::super::Principal;
-use super::super::ended::Ended;
+use super::super::ended::{Denial, Ended};
 use super::scram::Exchange;
-use super::{Mechanism, Sasl, ScramKeys, ScramMechanism};
+use super::{Mechanism, Sasl, ScramMechanism, UserKeys};
 
 /// Maximum size of a request from a client that is not authenticated yet, as in Kafka.
 pub(crate) const REQUEST_BYTES_MAX: usize = 512 * 1024;
@@ -33,6 +31,9 @@ pub(crate) struct Login {
     step: Option<Box<Step>>,
     /// The longest session that the selected mechanism allows.
     session_max: Option<Duration>,
+    /// True if the client has selected it with version 0, after which the messages of the mechanism have no header.
+    is_bare: bool,
+    lacks_mechanism: bool,
 }
 
 /// The progress of an exchange.
@@ -56,9 +57,31 @@ pub(crate) struct Answered {
     pub(crate) refusal: Option<Ended>,
 }
 
+impl Answered {
+    /// Returns the frame for a message [without a header](Login::expects_bare). A refused client only sees the connection close.
+    pub(crate) fn into_bare(self) -> Result<Bytes, Ended> {
+        self.refusal.map_or(Ok(()), Err)?;
+        let message = match self.response {
+            Response::SaslAuthenticate(response) => response.auth_bytes,
+            _ => Bytes::new(),
+        };
+        let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+        Ok([&length[..], &message].concat().into())
+    }
+}
+
 impl Login {
     pub(crate) fn new(sasl: Option<Arc<Sasl>>, principal: Principal) -> Self {
-        Self { is_complete: sasl.is_none(), sasl, principal, ends: None, step: None, session_max: None }
+        Self {
+            is_complete: sasl.is_none(),
+            sasl,
+            principal,
+            ends: None,
+            step: None,
+            session_max: None,
+            is_bare: false,
+            lacks_mechanism: false,
+        }
     }
 
     /// Returns true if the client is authenticated, or need not be.
@@ -69,6 +92,11 @@ impl Login {
     /// Returns true between the messages of an authentication.
     pub(crate) fn is_under_way(&self) -> bool {
         self.step.is_some()
+    }
+
+    /// Returns true if the next frame is no request, but a message for [`Self::step`].
+    pub(crate) fn expects_bare(&self) -> bool {
+        self.is_bare && self.is_under_way()
     }
 
     /// Returns the selected mechanism if the client's next message is all that it needs.
@@ -88,17 +116,16 @@ impl Login {
         &mut self,
         request: &Request,
         version: i16,
-        keys: impl Fn(ScramMechanism, &str) -> Option<ScramKeys> + Send,
+        keys: impl Fn(ScramMechanism, &str) -> UserKeys + Send,
     ) -> Result<Option<Answered>, Ended> {
         let Some(sasl) = self.sasl.clone() else { return Ok(None) };
         match request {
             Request::ApiVersions(_) => Ok(None),
-            Request::SaslHandshake(_) if version == 0 => Err(Ended::Unauthenticated(
-                "the client uses SaslHandshake version 0; use a client that supports Kafka 1.0 or later"
-                    .to_owned(),
-            )),
-            Request::SaslHandshake(request) => Ok(Some(self.select(&sasl, request))),
-            Request::SaslAuthenticate(request) => Ok(Some(self.step(&sasl, request, keys).await)),
+            Request::SaslHandshake(request) => {
+                self.is_bare = version == 0;
+                Ok(Some(self.select(&sasl, request)))
+            }
+            Request::SaslAuthenticate(request) => self.step(&request.auth_bytes, keys).await.map(Some),
             other => self.admit(other.key().name()).map(|()| None),
         }
     }
@@ -109,7 +136,7 @@ impl Login {
             let text = format!(
                 "{request} before the authentication; set security.protocol and sasl.mechanism in the client's properties"
             );
-            return Err(Ended::Unauthenticated(text));
+            return Err(Denial::from(text).into());
         }
         self.check_time()
     }
@@ -117,9 +144,7 @@ impl Login {
     /// Checks that the authentication has not expired.
     pub(crate) fn check_time(&self) -> Result<(), Ended> {
         match self.ends.filter(|ends| *ends <= Instant::now()) {
-            Some(_) => {
-                Err(Ended::Unauthenticated("the client did not authenticate again in time".to_owned()))
-            }
+            Some(_) => Err(Ended::Expired),
             None => Ok(()),
         }
     }
@@ -133,31 +158,42 @@ impl Login {
         let response =
             SaslHandshakeResponse::default().with_error_code(code.number()).with_mechanisms(names.collect());
         // The client learns the supported mechanisms, and may select another one.
+        self.lacks_mechanism = selected.is_none();
         Answered { response: response.into(), refusal: None }
     }
 
-    async fn step(
+    /// Returns the refusal of a client that has left after it has asked for a mechanism which is not enabled.
+    pub(crate) fn check_mechanism(&self) -> Result<(), Ended> {
+        match self.lacks_mechanism {
+            true => Err(Denial::from("its sasl.mechanism is not among the sasl.enabled.mechanisms").into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Answers a message of the selected mechanism.
+    pub(crate) async fn step(
         &mut self,
-        sasl: &Sasl,
-        request: &SaslAuthenticateRequest,
-        keys: impl Fn(ScramMechanism, &str) -> Option<ScramKeys> + Send,
-    ) -> Answered {
-        let outcome = match self.step.take() {
-            None => Err("no mechanism is selected".to_owned()),
-            Some(step) => self.continued(sasl, *step, &request.auth_bytes, keys).await,
+        message: &[u8],
+        keys: impl Fn(ScramMechanism, &str) -> UserKeys + Send,
+    ) -> Result<Answered, Ended> {
+        let outcome = match self.sasl.clone().zip(self.step.take()) {
+            None => Err("no mechanism is selected".into()),
+            Some((sasl, step)) => self.continued(&sasl, *step, message, keys).await,
         };
-        let response = SaslAuthenticateResponse::default();
-        let (message, lifetime) = match outcome {
-            Ok(Outcome::Continue(message)) => (message, None),
-            Ok(Outcome::Done { user, lifetime, message }) => match self.complete(&user, lifetime) {
-                Ok(lifetime) => (message, lifetime),
-                Err(problem) => return refused(problem).await,
-            },
-            Err(problem) => return refused(problem).await,
+        let answer = outcome.and_then(|outcome| match outcome {
+            Outcome::Continue(message) => Ok((message, None)),
+            Outcome::Done { user, lifetime, message } => Ok((message, self.complete(&user, lifetime)?)),
+        });
+        let (message, lifetime) = match answer {
+            Ok(answer) => answer,
+            Err(denial) if denial.is_temporary => return Err(denial.into()),
+            Err(denial) => return Ok(refused(denial.into()).await),
         };
         let lifetime = lifetime.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX));
-        let response = response.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime);
-        Answered { response: response.into(), refusal: None }
+        let response = SaslAuthenticateResponse::default()
+            .with_auth_bytes(message.into())
+            .with_session_lifetime_ms(lifetime);
+        Ok(Answered { response: response.into(), refusal: None })
     }
 
     async fn continued(
@@ -165,11 +201,11 @@ impl Login {
         sasl: &Sasl,
         step: Step,
         message: &[u8],
-        keys: impl Fn(ScramMechanism, &str) -> Option<ScramKeys> + Send,
-    ) -> Result<Outcome, String> {
+        keys: impl Fn(ScramMechanism, &str) -> UserKeys + Send,
+    ) -> Result<Outcome, Denial> {
         match step {
             Step::Selected(Mechanism::Plain) => {
-                let user = plain(sasl, message)?;
+                let user = sasl.users.as_ref().ok_or("the mechanism is not enabled")?.verify(message)?;
                 Ok(Outcome::Done { user, lifetime: None, message: String::new() })
             }
             Step::Selected(Mechanism::Scram(mechanism)) => {
@@ -183,7 +219,8 @@ impl Login {
                 Ok(Outcome::Done { user: valid.user, lifetime: Some(valid.lifetime), message: String::new() })
             }
             Step::Scram(exchange) => {
-                let message = exchange.finish(message)?;
+                let message =
+                    exchange.finish(message).map_err(|reason| Denial::of(&exchange.user, reason))?;
                 Ok(Outcome::Done { user: exchange.user, lifetime: None, message })
             }
         }
@@ -202,34 +239,13 @@ impl Login {
     }
 }
 
-/// Verifies a message of PLAIN: the user to act as, which is empty or the same, the user and the password.
-fn plain(sasl: &Sasl, message: &[u8]) -> Result<String, &'static str> {
-    let message = std::str::from_utf8(message).map_err(|_| "its message is not UTF-8")?;
-    let mut parts = message.split('\0');
-    let (Some(as_user), Some(user), Some(password), None) =
-        (parts.next(), parts.next(), parts.next(), parts.next())
-    else {
-        return Err("its message must have three parts");
-    };
-    if !as_user.is_empty() && as_user != user {
-        return Err("it asks to act as another user");
-    }
-    let expected = sasl.users.get(user).ok_or("the user or the password is wrong")?;
-    // Comparing signatures takes the same time for all wrong passwords.
-    let key = hmac::Key::new(hmac::HMAC_SHA256, user.as_bytes());
-    let mut signed = expected.iter().map(|expected| hmac::sign(&key, expected.0.as_bytes()));
-    let is_right = signed.any(|signed| hmac::verify(&key, password.as_bytes(), signed.as_ref()).is_ok());
-    is_right.then(|| user.to_owned()).ok_or("the user or the password is wrong")
-}
-
 /// Refuses a client. The log names the reason, but the client does not learn whether the user exists.
-pub(crate) async fn refused(problem: String) -> Answered {
+pub(crate) async fn refused(refusal: Ended) -> Answered {
     tokio::time::sleep(REFUSAL_DELAY).await;
     let text =
         "authentication failed: check the user, the password or the token; the server's log names the reason";
     let response = SaslAuthenticateResponse::default()
         .with_error_code(ErrorCode::SaslAuthenticationFailed.number())
         .with_error_message(Some(StrBytes::from_static_str(text)));
-    let refusal = Ended::Unauthenticated(format!("authentication failed: {problem}"));
     Answered { response: response.into(), refusal: Some(refusal) }
 }

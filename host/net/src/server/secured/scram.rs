@@ -4,12 +4,14 @@
 //! clients send.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 pub use crate::scram::ScramMechanism;
+use crate::server::ended::Denial;
 
 /// Number of random bytes in the server's part of a nonce.
 const NONCE_BYTES: usize = 18;
@@ -28,12 +30,13 @@ pub struct ScramKeys {
 }
 
 impl ScramKeys {
-    /// Derives the keys from a password, with a new salt and Kafka's default of iterations.
-    pub(crate) fn of_password(mechanism: ScramMechanism, password: &str) -> Option<Self> {
-        let (mut salt, iterations) = ([0; NONCE_BYTES], std::num::NonZeroU32::new(4_096)?);
-        SystemRandom::new().fill(&mut salt).ok()?;
-        let salted = mechanism.salted(password, &salt, iterations);
-        Some(Self::new(mechanism, iterations.get(), &salt, &salted))
+    /// Derives the keys from a password, with Kafka's default of iterations. All passwords of a user get the same salt.
+    pub(crate) fn of_password(mechanism: ScramMechanism, user: &str, password: &str) -> Option<Self> {
+        static SEED: LazyLock<Option<[u8; NONCE_BYTES]>> = LazyLock::new(random);
+        let mut salt = mechanism.sign(SEED.as_ref()?, user.as_bytes());
+        salt.truncate(NONCE_BYTES);
+        let iterations = std::num::NonZeroU32::new(4_096)?;
+        Some(Self::new(mechanism, iterations.get(), &salt, &mechanism.salted(password, &salt, iterations)))
     }
 
     /// Derives the keys from the salted hash of a password.
@@ -55,6 +58,14 @@ impl fmt::Debug for ScramKeys {
     }
 }
 
+/// The keys for each valid password of a user, all with the same salt, or the reason why it has none.
+pub type UserKeys = Result<Vec<ScramKeys>, String>;
+
+fn random() -> Option<[u8; NONCE_BYTES]> {
+    let mut bytes = [0; NONCE_BYTES];
+    SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
+}
+
 /// The maximum size of a client's first message, which the exchange keeps up to three times.
 const FIRST_BYTES_MAX: usize = 4_096;
 
@@ -62,7 +73,7 @@ const FIRST_BYTES_MAX: usize = 4_096;
 pub(super) struct Exchange {
     mechanism: ScramMechanism,
     pub(super) user: String,
-    keys: ScramKeys,
+    keys: Vec<ScramKeys>,
     nonce: String,
     /// The client's header in Base64.
     header: String,
@@ -75,10 +86,10 @@ impl Exchange {
     pub(super) fn begin(
         mechanism: ScramMechanism,
         message: &[u8],
-        keys: impl FnOnce(&str) -> Option<ScramKeys>,
-    ) -> Result<(Self, String), &'static str> {
+        keys: impl FnOnce(&str) -> UserKeys,
+    ) -> Result<(Self, String), Denial> {
         if message.len() > FIRST_BYTES_MAX {
-            return Err("its first message is longer than 4096 bytes");
+            return Err("its first message is longer than 4096 bytes".into());
         }
         let message = std::str::from_utf8(message).map_err(|_| "its first message is not UTF-8")?;
         // Channel binding, which `p=` requests, is not supported, as in Kafka.
@@ -93,16 +104,16 @@ impl Exchange {
         let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).filter(|nonce| !nonce.is_empty());
         let nonce = nonce.ok_or("its first message has no nonce")?;
         if parts.any(|part| part == "tokenauth=true") {
-            return Err("it uses a delegation token, which is not supported");
+            return Err("it uses a delegation token, which is not supported".into());
         }
         if !as_user.is_empty() && as_user.strip_prefix("a=") != Some(user.as_str()) {
-            return Err("it asks to act as another user");
+            return Err("it asks to act as another user".into());
         }
-        let keys = keys(&user).ok_or("the user or the password is wrong")?;
-        let mut random = [0; NONCE_BYTES];
-        SystemRandom::new().fill(&mut random).map_err(|_| "the server has no random numbers")?;
-        let nonce = format!("{nonce}{}", BASE64_STANDARD.encode(random));
-        let first = format!("r={nonce},s={},i={}", BASE64_STANDARD.encode(&keys.salt), keys.iterations);
+        let keys = keys(&user).map_err(|reason| Denial::of(&user, reason))?;
+        let ScramKeys { salt, iterations, .. } = keys.first().ok_or(Denial::WRONG)?;
+        let nonce =
+            format!("{nonce}{}", BASE64_STANDARD.encode(random().ok_or("the server has no random numbers")?));
+        let first = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
         let messages = format!("{bare},{first}");
         Ok((Self { mechanism, user, keys, nonce, header: BASE64_STANDARD.encode(header), messages }, first))
     }
@@ -120,15 +131,14 @@ impl Exchange {
                 .is_some_and(|nonce| nonce.ends_with(&self.nonce));
         let proof = BASE64_STANDARD.decode(proof).unwrap_or_default();
         let messages = format!("{},{signed}", self.messages);
-        let signature = self.mechanism.sign(&self.keys.stored_key, messages.as_bytes());
-        let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, own)| proof ^ own).collect();
-        // The time of the comparison reveals nothing: it depends on a hash that the client cannot choose.
-        let is_proven =
-            proof.len() == signature.len() && self.mechanism.hash(&client_key) == self.keys.stored_key;
-        if !is_same || !is_proven {
-            return Err("the user or the password is wrong");
-        }
-        let own = self.mechanism.sign(&self.keys.server_key, messages.as_bytes());
+        let is_proven = |keys: &&ScramKeys| {
+            let signature = self.mechanism.sign(&keys.stored_key, messages.as_bytes());
+            let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, own)| proof ^ own).collect();
+            // The time of the comparison reveals nothing: it depends on a hash that the client cannot choose.
+            proof.len() == signature.len() && self.mechanism.hash(&client_key) == keys.stored_key
+        };
+        let keys = self.keys.iter().find(is_proven).filter(|_| is_same).ok_or(Denial::WRONG)?;
+        let own = self.mechanism.sign(&keys.server_key, messages.as_bytes());
         Ok(format!("v={}", BASE64_STANDARD.encode(own)))
     }
 }
@@ -138,8 +148,8 @@ impl Exchange {
 mod tests {
     use super::*;
 
-    fn keys(_: &str) -> Option<ScramKeys> {
-        Some(ScramKeys::new(ScramMechanism::Sha256, 4_096, b"salt", &[7; 32]))
+    fn keys(_: &str) -> UserKeys {
+        Ok(vec![ScramKeys::new(ScramMechanism::Sha256, 4_096, b"salt", &[7; 32])])
     }
 
     #[test]
@@ -176,7 +186,7 @@ mod tests {
         let exchange = Exchange {
             mechanism: ScramMechanism::Sha256,
             user: "user".to_owned(),
-            keys: ScramKeys::new(ScramMechanism::Sha256, 4_096, &salt, &salted),
+            keys: vec![ScramKeys::new(ScramMechanism::Sha256, 4_096, &salt, &salted)],
             nonce: nonce.to_owned(),
             header: "biws".to_owned(),
             messages: format!("n=user,r=rOprNGfwEbeRWgbNEkqO,r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"),

@@ -19,7 +19,7 @@ use super::Protocol;
 use super::names::Rules;
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
-use crate::tls::{self, Identities, Protocols, Refusal, Role, Trust};
+use crate::tls::{self, Identities, Protocols, Refusal, Role, Trust, Validity};
 use crate::transport::{Buffered, buffered};
 
 const CLIENTS: &str = "ssl.client.auth";
@@ -28,8 +28,14 @@ const CLIENTS: &str = "ssl.client.auth";
 #[derive(Debug)]
 pub(crate) struct Tls {
     stores: Stores,
-    config: Reloaded<ServerConfig>,
+    loaded: Reloaded<Loaded>,
     names: Rules,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    config: Arc<ServerConfig>,
+    validity: Option<Validity>,
 }
 
 #[derive(Debug)]
@@ -102,13 +108,26 @@ impl Tls {
         }
         let protocols = Protocols::new(properties, Role::Server);
         let stores = Stores { identity, trusted: stores::trusted(properties), clients, protocols };
-        let config = Reloaded::new(stores.all(), || stores.load())?;
-        Ok(Self { config, stores, names: Rules::new(properties)? })
+        let loaded = Reloaded::new(stores.all(), || stores.load())?;
+        Ok(Self { loaded, stores, names: Rules::new(properties)? })
+    }
+
+    fn current(&self) -> Arc<Loaded> {
+        self.loaded.get(self.stores.all(), || self.stores.load())
+    }
+
+    pub(super) fn refresh(&self) -> Result<(), PropertyError> {
+        self.current();
+        self.loaded.failure().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn validity(&self) -> Option<Validity> {
+        self.current().validity
     }
 
     /// Encrypts a connection, and returns it with the client's identity according to its certificate.
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<Buffered>, Principal)> {
-        let config = self.config.get(self.stores.all(), || self.stores.load());
+        let config = Arc::clone(&self.current().config);
         let stream = TlsAcceptor::from(config).accept(buffered(stream)).await.map_err(explained)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let principal = certificate.map_or_else(|| Ok(Principal::anonymous()), |one| self.principal(one))?;
@@ -136,7 +155,7 @@ impl Stores {
         self.identity.iter().chain(&self.trusted)
     }
 
-    fn load(&self) -> Result<ServerConfig, PropertyError> {
+    fn load(&self) -> Result<Loaded, PropertyError> {
         let builder = ServerConfig::builder_with_provider(self.protocols.provider())
             .with_protocol_versions(&self.protocols.versions())
             .map_err(|error| PropertyError::hidden("security.protocol", error))?;
@@ -154,7 +173,11 @@ impl Stores {
                 clients: self.clients,
             }))
         };
-        Ok(builder.with_cert_resolver(Arc::new(Identities::read(&self.identity)?)))
+        let identities = Arc::new(Identities::read(&self.identity)?);
+        Ok(Loaded {
+            validity: identities.validity(),
+            config: Arc::new(builder.with_cert_resolver(identities)),
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use verbatim_client::cluster::{Acl, Cluster, ClusterError, Topics};
 
-use super::{Failure, Findings, OPTION, Resource, Round, Scope, Side, covers, failed, resource};
+use super::{ALL, Failure, Findings, OPTION, Resource, Round, Scope, Side, covers, failed, resource};
 
 const NARROWED: &str = "its prefix covers other topics or groups of the target, so it is copied for each mirrored one; to \
     open the others too, create it there with kafka-acls.sh";
@@ -35,6 +35,22 @@ pub(super) async fn keep_out(
         }
     }
     Ok(())
+}
+
+/// Adds the names of those of these ACLs that apply to nothing at the target. Revoking them cannot hurt a promoted topic.
+pub(super) async fn with_unused(
+    round: &Round<'_>,
+    mut scope: Scope,
+    revoked: BTreeSet<Acl>,
+) -> Result<Scope, Failure> {
+    let revoked = Vec::from_iter(
+        revoked.into_iter().filter(|acl| [Acl::TOPIC, Acl::GROUP].contains(&acl.resource) && acl.name != ALL),
+    );
+    let used = covered(round.target, &revoked).await.map_err(failed(OPTION, Side::Target, "Describe"))?;
+    let is_unused =
+        |acl: &&Acl| used.range(resource(acl)..).next().is_none_or(|(kind, name)| !covers(acl, *kind, name));
+    scope.extend(revoked.iter().filter(is_unused).map(|acl| (resource(acl), acl.name.clone())));
+    Ok(scope)
 }
 
 /// Lists the topics and groups of a cluster to which one of these ACLs applies.

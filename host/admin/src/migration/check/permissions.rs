@@ -1,0 +1,117 @@
+//! Names the permissions that users lose or gain, and those that the migration itself lacks.
+
+use std::collections::BTreeSet;
+
+use verbatim_client::cluster::{Acl, ClusterError};
+use verbatim_mirror::permissions::Operation::{
+    Alter, AlterConfigs, Create, Describe, DescribeConfigs, Read, Write,
+};
+use verbatim_mirror::permissions::{self, Needs, Operation, Scope};
+use verbatim_mirror::selection::Selection;
+use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC, all_of};
+
+use crate::migration::clusters::Clusters;
+use crate::migration::config::MigrationConfig;
+use crate::migration::plan::Plan;
+use crate::migration::roles::Roles;
+
+const ON_SOURCES: &[Operation] = &[Read, DescribeConfigs];
+const ON_COPIES: &[Operation] = &[Create, Read, Write, DescribeConfigs, AlterConfigs];
+const ON_OWN_TOPICS: &[Operation] = &[Create, Read, Write, DescribeConfigs];
+
+pub(super) async fn compare(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    planned: &BTreeSet<Acl>,
+    plan: &mut Plan,
+) {
+    let topics = plan.names();
+    if topics.is_empty() || config.is_standby {
+        return;
+    }
+    let scope = Scope {
+        other_topics: roles
+            .unselected
+            .union(&roles.at_target)
+            .map(String::as_str)
+            .filter(|name| !topics.contains(name))
+            .collect(),
+        groups: plan.groups.iter().map(String::as_str).collect(),
+        has_gateways: config.live.is_some(),
+        topics,
+    };
+    let found =
+        match permissions::compare((&clusters.source.cluster, &clusters.target.cluster), &scope, planned)
+            .await
+        {
+            Ok(found) => found,
+            Err((address, error)) => {
+                let remedy = match error {
+                    ClusterError::Refused { .. } if error.is_unauthorized() => {
+                        "grant Describe on the cluster, or compare them yourself"
+                    }
+                    _ => "compare them yourself",
+                };
+                return plan.notes.push(format!(
+                    "it is unknown whether the users keep their permissions: {address}: {}; {remedy}",
+                    error.cause()
+                ));
+            }
+        };
+    if found.may_both_be_open {
+        plan.notes.push("check that both clusters have the same allow.everyone.if.no.acl.found: they do not show its value".to_owned());
+    }
+    for (is_gained, verb) in [(false, "lose"), (true, "gain")] {
+        let meant = || found.differences.iter().filter(move |one| one.is_gained == is_gained);
+        let users = BTreeSet::from_iter(meant().map(|one| &one.principal));
+        if !users.is_empty() {
+            let may = if meant().all(|one| one.condition.is_some()) { "may " } else { "" };
+            let option = if config.mirror.acls || is_gained { "" } else { "; --acls copies the ACLs" };
+            plan.warn(format!(
+                "these users {may}{verb} permissions at {}, as the plan lists: {}{option}",
+                plan.target,
+                all_of(users)
+            ));
+        }
+    }
+    (plan.permissions, plan.permission_commands) = (found.differences, found.commands);
+}
+
+/// Returns the commands that grant what the migration's own users lack. For exact copies, that of the target must be a super user.
+pub(super) async fn lacking(
+    config: &MigrationConfig,
+    Clusters { source, target }: &Clusters,
+    plan: &Plan,
+) -> Vec<String> {
+    let (mirror, is_live) = (&config.mirror, config.live.is_some());
+    let named = Vec::from_iter(Selection::new(&mirror.topics, &mirror.exclude).names());
+    let topics = |operations| {
+        plan.names().into_iter().chain(named.iter().map(String::as_str)).map(move |name| (name, operations))
+    };
+    let (groups, gateways) =
+        (|| plan.groups.iter().map(String::as_str), is_live.then_some((GATEWAYS_TOPIC, ON_OWN_TOPICS)));
+    let chosen = |all: [(bool, Operation); 3]| {
+        all.into_iter().filter_map(|(is_needed, one)| is_needed.then_some(one)).collect()
+    };
+    let at_source = Needs {
+        topics: topics(ON_SOURCES).chain(gateways).collect(),
+        groups: groups().filter(|_| is_live).collect(),
+        cluster: chosen([
+            (mirror.acls || mirror.users, Describe),
+            (mirror.quotas, DescribeConfigs),
+            (config.fences, Alter),
+        ]),
+    };
+    let at_target = Needs {
+        topics: topics(ON_COPIES).chain(gateways).chain([(STATE_TOPIC, ON_OWN_TOPICS)]).collect(),
+        groups: groups().chain([STATE_TOPIC]).collect(),
+        cluster: chosen([(mirror.users, Describe), (mirror.quotas, AlterConfigs), (mirror.acls, Alter)]),
+    };
+    // The problems already name a cluster that does not answer.
+    let mut all = at_source.commands(&source.cluster).await.unwrap_or_default();
+    if plan.is_direct {
+        all.extend(at_target.commands(&target.cluster).await.unwrap_or_default());
+    }
+    all
+}

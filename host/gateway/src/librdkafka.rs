@@ -1,0 +1,35 @@
+//! Spares librdkafka the loss of all its connections at once. It would then drop its brokers, and could wait for one of them
+//! for ever in `send_offsets_to_transaction`.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// The time in which a client connects to another gateway. It waits for a second or two before it tries.
+const PAUSE: Duration = Duration::from_secs(5);
+/// Parts of the names with which the library and its bindings introduce themselves.
+const NAMES: [&str; 3] = ["rdkafka", "confluent-kafka", "karafka"];
+
+/// Returns true if an ApiVersions request comes from that library.
+pub(crate) fn has_sent(request: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(request);
+    NAMES.iter().any(|name| text.contains(name))
+}
+
+/// Ends its connections to one of the brokers, which outlast the others at a shutdown.
+#[derive(Default)]
+pub(crate) struct LastConnections(watch::Sender<bool>);
+
+impl LastConnections {
+    pub(crate) fn signal(&self) -> watch::Receiver<bool> {
+        self.0.subscribe()
+    }
+
+    pub(crate) async fn close(&self, has_fragile_clients: bool) {
+        if has_fragile_clients && !self.0.is_closed() {
+            sleep(PAUSE).await;
+        }
+        self.0.send_replace(true);
+    }
+}

@@ -1,0 +1,94 @@
+//! Decides which SCRAM passwords a user has: that of the cluster in use, and after a switch also the former one, until the first changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use verbatim_client::cluster::{Cluster, ClusterConfig};
+use verbatim_net::server::ScramMechanism;
+use verbatim_net::server::relay::{Password, UserKeys};
+use verbatim_switch::{Client, Era};
+
+use crate::shared::Shared;
+use crate::side::Side;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) fn scram_keys(shared: &Shared, mechanism: ScramMechanism, user: &str) -> UserKeys {
+    let era = era_of(shared, user);
+    let logins = &shared.side(&era).logins;
+    let former = shared.other_side(&era).filter(|_| era.accepts_former_password(user));
+    match (
+        logins.scram_keys(mechanism, user),
+        former.and_then(|side| side.logins.scram_keys(mechanism, user).ok()),
+    ) {
+        (Err(reason), None) => {
+            shared.counters.missing_logins.add((!logins.has(user)).into());
+            Err(reason)
+        }
+        (current, former) => Ok(current.into_iter().chain(former).collect()),
+    }
+}
+
+/// Adds to the reason of a refusal that the user may have shown a retired password.
+pub(crate) fn explained(shared: &Shared, user: Option<&str>, reason: &str) -> String {
+    let is_retired = |user| {
+        let era = era_of(shared, user);
+        era.number > 0 && !era.accepts_former_password(user)
+    };
+    let hint = "; since its password has changed, that of the former cluster is no longer valid";
+    format!("{reason}{}", if user.is_some_and(is_retired) { hint } else { "" })
+}
+
+fn era_of(shared: &Shared, user: &str) -> Arc<Era> {
+    let (eras, client) =
+        (shared.switch.gate.eras(), Client { principal: user.to_owned(), ..Client::default() });
+    Arc::clone(eras.of(&client.application()).unwrap_or(&eras.rest))
+}
+
+/// Tells all gateways, also later ones, when a password has changed since the last switch.
+pub(crate) async fn keep_retiring(shared: Arc<Shared>) {
+    let (Some(target), mut known) = (&shared.target, BTreeMap::<_, (Password, bool)>::new()) else { return };
+    loop {
+        let mut failure = None;
+        for side in [&shared.bootstrap, target] {
+            for user in side.logins.names() {
+                let (era, key) = (era_of(&shared, &user), (side.role, user.clone()));
+                let Some(password) = side.logins.password(&user) else { continue };
+                let decides = shared.side(&era).role == side.role && era.accepts_former_password(&user);
+                // No one has tried the logins before a fail-over, and correcting one must not lock its user out.
+                let is_replaced =
+                    |(last, has_worked): &(_, bool)| *last != password && (*has_worked || !era.is_forced);
+                if decides && known.get(&key).is_some_and(is_replaced) {
+                    // A mistake in the file retires nothing.
+                    if !is_accepted(side, &user).await {
+                        continue;
+                    }
+                    if let Err(error) = era.retire_former_password(&user).await {
+                        failure = Some(format!("the former password of {user} is still valid: {error:#}"));
+                        continue;
+                    }
+                    tracing::info!(
+                        user,
+                        "a password has changed, so that of the former cluster is no longer valid"
+                    );
+                }
+                known.insert(key, (password, side.logins.has_worked(&user)));
+            }
+        }
+        shared.problems.set(
+            "passwords",
+            failure,
+            "Delete the user's file for the former cluster. The gateway keeps trying.",
+        );
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn is_accepted(side: &Side, user: &str) -> bool {
+    let Ok(security) = side.logins.of(user, None) else { return false };
+    let mut config = ClusterConfig { attempts_max: 1, ..side.cluster.config().clone() };
+    config.client.security = security;
+    Cluster::new(config).brokers().await.is_ok()
+}

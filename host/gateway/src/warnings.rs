@@ -1,0 +1,60 @@
+//! What an operator should know when a gateway starts, although it serves.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use verbatim_net::server::Protection;
+use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::names::all_of;
+use verbatim_switch::Site;
+
+use crate::certificates;
+use crate::config::Config;
+use crate::logins::Logins;
+use crate::shared::Shared;
+use crate::side::own_config;
+
+/// Returns the warnings for a gateway with these settings, without starting it.
+pub async fn warnings(config: &Config) -> Vec<String> {
+    let (listener, metrics) =
+        (&config.listener.protection, config.metrics.as_ref().map(|(_, protection)| protection));
+    let clusters = || [&config.cluster].into_iter().chain(&config.target);
+    let certificates = certificates::all(listener, metrics, clusters().map(|access| &access.logins));
+    let mut all = Vec::from_iter(certificates.iter().filter_map(|one| one.problem(now_ms())));
+    for access in clusters() {
+        let site = Site::new(&own_config(&access.own));
+        all.extend(users_without_file(&site, &access.logins, listener).await);
+        if config.target.is_some() {
+            all.extend(site.shortcoming().await.ok().flatten().map(|found| found.text));
+        }
+    }
+    all
+}
+
+pub(crate) async fn log(shared: Arc<Shared>) {
+    let active = shared.active();
+    // Most clusters have users that never come to a gateway, such as those of the brokers.
+    if let Some(text) = users_without_file(&active.site, &active.logins, &shared.listener).await {
+        tracing::info!("{}", text.escape_debug());
+    }
+    for side in Vec::from_iter(shared.sides().filter(|_| shared.target.is_some())) {
+        if let Ok(Some(found)) = side.site.shortcoming().await {
+            tracing::warn!("{}", found.text);
+        }
+    }
+}
+
+/// Needs Describe on the cluster.
+async fn users_without_file(site: &Site, logins: &Logins, listener: &Protection) -> Option<String> {
+    listener.mechanisms().find(|name| name.starts_with("SCRAM"))?;
+    let users = BTreeSet::from_iter(site.cluster.scram_users().await.ok()?.into_keys().map(|(user, _)| user));
+    let lacking = &users - &logins.names().into_iter().chain(logins.own.user()).collect();
+    (!lacking.is_empty()).then(|| {
+        format!(
+            "these SCRAM users of {} have no file in --{}, and cannot use the gateway: {}",
+            site.address(),
+            logins.option("logins"),
+            all_of(lacking)
+        )
+    })
+}

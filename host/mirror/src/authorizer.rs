@@ -1,0 +1,118 @@
+//! The rules by which Kafka's authorizer applies ACLs. Makes no request.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use verbatim_client::cluster::Acl;
+
+pub(crate) const EVERYONE: &str = "User:*";
+/// The name of all resources, and the address of all clients.
+pub(crate) const ANY: &str = "*";
+/// The operation that includes all others.
+pub(crate) const ALL: i8 = 2;
+pub(crate) const READ: i8 = 3;
+pub(crate) const WRITE: i8 = Acl::WRITE;
+pub(crate) const CREATE: i8 = 5;
+pub(crate) const DELETE: i8 = 6;
+pub(crate) const ALTER: i8 = 7;
+pub(crate) const DESCRIBE: i8 = 8;
+pub(crate) const CLUSTER_ACTION: i8 = 9;
+pub(crate) const DESCRIBE_CONFIGS: i8 = 10;
+pub(crate) const ALTER_CONFIGS: i8 = 11;
+pub(crate) const IDEMPOTENT_WRITE: i8 = 12;
+/// The name of the only resource of its type.
+pub(crate) const CLUSTER: &str = "kafka-cluster";
+
+/// Returns the operations that brokers check on a type of resource.
+pub(crate) const fn operations(resource: i8) -> &'static [i8] {
+    match resource {
+        Acl::TOPIC => &[READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS],
+        Acl::GROUP => &[READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS],
+        Acl::CLUSTER => {
+            &[CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE]
+        }
+        Acl::TRANSACTIONAL_ID => &[WRITE, DESCRIBE],
+        _ => &[],
+    }
+}
+
+/// The resources that an ACL names. `*` is the empty prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Pattern<'a> {
+    pub(crate) resource: i8,
+    pub(crate) is_prefix: bool,
+    pub(crate) name: &'a str,
+}
+
+impl<'a> Pattern<'a> {
+    pub(crate) fn of(acl: &'a Acl) -> Self {
+        let is_wildcard = !acl.is_prefix && acl.name == ANY;
+        Self {
+            resource: acl.resource,
+            is_prefix: acl.is_prefix || is_wildcard,
+            name: if is_wildcard { "" } else { &acl.name },
+        }
+    }
+
+    pub(crate) const fn literal(resource: i8, name: &'a str) -> Self {
+        Self { resource, is_prefix: false, name }
+    }
+
+    /// Returns the patterns that include all of this one, the narrowest first.
+    pub(crate) fn and_wider(self) -> impl Iterator<Item = Self> {
+        let prefixes = (0..=self.name.len()).rev().filter_map(move |length| self.name.get(..length));
+        (!self.is_prefix).then_some(self).into_iter().chain(prefixes.map(move |name| Self {
+            is_prefix: true,
+            name,
+            ..self
+        }))
+    }
+
+    pub(crate) fn includes(self, other: Pattern<'_>) -> bool {
+        self == other
+            || self.resource == other.resource && self.is_prefix && other.name.starts_with(self.name)
+    }
+
+    pub(crate) fn overlaps(self, other: Pattern<'_>) -> bool {
+        self.includes(other) || other.includes(self)
+    }
+}
+
+/// ACLs by their patterns.
+pub(crate) struct Index<'a>(pub(crate) BTreeMap<Pattern<'a>, Vec<&'a Acl>>);
+
+impl<'a> Index<'a> {
+    pub(crate) fn new(acls: impl IntoIterator<Item = &'a Acl>) -> Self {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        acls.into_iter().for_each(|acl| all.entry(Pattern::of(acl)).or_default().push(acl));
+        Self(all)
+    }
+
+    /// Returns those that apply to all resources of a pattern.
+    pub(crate) fn covering(&self, pattern: Pattern<'_>) -> Vec<&'a Acl> {
+        pattern.and_wider().filter_map(|wider| self.0.get(&wider)).flatten().copied().collect()
+    }
+}
+
+pub(crate) fn has_principal(acl: &Acl, principal: &str) -> bool {
+    acl.principal == EVERYONE || acl.principal == principal
+}
+
+/// Returns true if an ACL applies to an address, or to a whole network.
+pub(crate) fn has_host(acl: &Acl, host: &str) -> bool {
+    let is_within = |network: IpNet| {
+        host.parse().is_ok_and(|one: IpAddr| network.contains(&one))
+            || host.parse().is_ok_and(|part: IpNet| network.contains(&part))
+    };
+    acl.host == ANY || acl.host == host || acl.host.parse().is_ok_and(is_within)
+}
+
+/// Returns true if an ACL applies to an operation. A permission includes weaker operations, and a denial does not.
+pub(crate) fn has_operation(acl: &Acl, operation: i8) -> bool {
+    let is_implied = matches!(
+        (acl.operation, operation),
+        (READ | WRITE | DELETE | ALTER, DESCRIBE) | (ALTER_CONFIGS, DESCRIBE_CONFIGS)
+    );
+    acl.operation == ALL || acl.operation == operation || acl.allows && is_implied
+}
