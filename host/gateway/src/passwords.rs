@@ -62,7 +62,7 @@ pub(crate) async fn keep_retiring(shared: Arc<Shared>) {
                     |(last, has_worked): &(_, bool)| *last != password && (*has_worked || !era.is_forced);
                 if decides && known.get(&key).is_some_and(is_replaced) {
                     // A mistake in the file retires nothing.
-                    if !is_accepted(side, &user).await {
+                    if !is_accepted(side, &user, &password).await {
                         continue;
                     }
                     if let Err(error) = era.retire_former_password(&user).await {
@@ -86,9 +86,12 @@ pub(crate) async fn keep_retiring(shared: Arc<Shared>) {
     }
 }
 
-async fn is_accepted(side: &Side, user: &str) -> bool {
+async fn is_accepted(side: &Side, user: &str, password: &Password) -> bool {
     let Ok(security) = side.logins.of(user, None) else { return false };
     let mut config = ClusterConfig { attempts_max: 1, ..side.cluster.config().clone() };
     config.client.security = security;
-    Cluster::new(config).brokers().await.is_ok()
+    let has_logged_in = Cluster::new(config).brokers().await.is_ok();
+    // A refused login reads its file again, so another password may have succeeded. `secrets` reports invalid files.
+    let _ = side.logins.refresh();
+    has_logged_in && side.logins.password(user).as_ref() == Some(password)
 }
