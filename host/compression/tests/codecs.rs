@@ -334,7 +334,9 @@ proptest! {
         if changes.is_empty() && cut.is_none() {
             prop_assert_eq!(all.as_deref(), Ok(&plain[..]));
         }
-        prop_assert_eq!(in_pieces(codec, &packed, &sizes), all.map(Vec::from));
+        // zstd decodes a frame in one pass if it fits into the piece, and then describes some damages differently.
+        let kind = |error: InflateError| std::mem::discriminant(&error);
+        prop_assert_eq!(in_pieces(codec, &packed, &sizes).map_err(kind), all.map(Vec::from).map_err(kind));
     }
 
     #[test]
