@@ -335,7 +335,7 @@ proptest! {
             prop_assert_eq!(all.as_deref(), Ok(&plain[..]));
         }
         // zstd decodes a frame in one pass if it fits into the piece, and then describes some damages differently.
-        let kind = |error: InflateError| std::mem::discriminant(&error);
+        let kind = |error: InflateError| (std::mem::discriminant(&error), (codec != Codec::Zstd).then_some(error));
         prop_assert_eq!(in_pieces(codec, &packed, &sizes).map_err(kind), all.map(Vec::from).map_err(kind));
     }
 
