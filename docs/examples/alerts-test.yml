@@ -55,8 +55,6 @@ tests:
       - { series: 'verbatim_gateway_holds_total{instance="g", outcome="fell-back"}', values: 0x10 1x20 }
       - { series: 'verbatim_gateway_refusals_total{instance="g", module="m"}', values: 0+1x30 }
       - { series: 'verbatim_gateway_refused_connections_total{instance="g"}', values: 0x17 1x13 }
-      - { series: 'verbatim_gateway_mirror_missing{instance="g"}', values: 0x17 1x13 }
-      - { series: 'verbatim_gateway_copy_lag_seconds{instance="g"}', values: 0+5x30 }
       - { series: 'verbatim_gateway_misplaced_requests_total{instance="g"}', values: 0x17 1x13 }
       - { series: 'verbatim_gateway_failed_handshakes_total{instance="g"}', values: 0x17 1x13 }
       - { series: 'verbatim_gateway_failed_logins_total{instance="g"}', values: 0x17 1x13 }
@@ -86,8 +84,6 @@ tests:
           - { labels: '{alertname="SwitchHangs"}', value: 1 }
           - { labels: '{alertname="UserLacksLogin"}', value: 1 }
           - { labels: '{alertname="VerbatimDown"}', value: 1 }
-          - { labels: '{alertname="WaveLacksMirror"}', value: 1 }
-          - { labels: '{alertname="WaveLags"}', value: 1 }
     alert_rule_test:
       - alertname: MirrorStopped
         eval_time: 5m

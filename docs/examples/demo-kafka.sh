@@ -85,18 +85,14 @@ kafka-console-consumer --bootstrap-server "$gateway" --topic orders --group bill
     --command-property client.id=billing --command-property auto.commit.interval.ms=500 >consumed 2>consumer.log &
 progress
 
-echo -e "\n3. A mirror copies the topic, and the consumer moves to the copy"
+echo -e "\n3. The consumer's group moves, while the topic stays"
 selection=(--direct --source "$old" --target "$new" --topics orders --groups billing)
-echo "verbatim mirror ${selection[*]}"
-"$program" mirror "${selection[@]}" >mirror.log 2>&1 &
-mirror=$!
 await "$program" migrate --live "${selection[@]}" --wave billing --dry-run
 migrate --wave billing
 progress
 
 echo -e "\n4. The producer follows, and the topic with it"
 migrate
-kill $mirror
 progress
 
 echo -e "\n5. The old cluster is switched off"

@@ -125,28 +125,12 @@ groups:
           summary: "gateway {{ $labels.instance }} has held its clients without switching them"
           remedy: The clients continue at their cluster. The command and the status page show which step took too long.
 
-      - alert: WaveLacksMirror
-        expr: verbatim_gateway_mirror_missing == 1
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: "the moved applications of gateway {{ $labels.instance }} may get no new records"
-          remedy: Start `verbatim mirror --direct` for all topics that have not moved. The gateway's status page names them.
-
-      - alert: WaveLags
-        expr: verbatim_gateway_copy_lag_seconds > 30
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "the moved applications of gateway {{ $labels.instance }} get records {{ $value | humanizeDuration }} late"
-          remedy: The gateway's status page names the topic, and the mirror's status page has the cause.
-
       - alert: ApplicationAtWrongCluster
         expr: increase(verbatim_gateway_misplaced_requests_total[5m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "gateway {{ $labels.instance }} refuses an application that needs a topic or group of the other cluster"
-          remedy: Its status page names the application, and the command that moves it.
+          summary: "gateway {{ $labels.instance }} delays a transaction or a share group that would span both clusters"
+          remedy: Its status page names the application, and the command that ends the wait.
 
       - alert: RuleRefuses
         expr: sum by (module) (rate(verbatim_gateway_refusals_total[5m])) > 0

@@ -34,7 +34,7 @@ listener:
   port: 9192
   # Host names for the brokers, such as b{id}.kafka.example, so that one port is enough. Needs TLS.
   brokerNames: ""
-  # Without them, the Service has this many further ports: at least one for each broker id of both clusters.
+  # Without them, the Service has this many further ports: at least one for each broker id of both clusters. Waves need one more for each new broker.
   brokerPorts: 16
   # A Secret with tls.crt and tls.key. Mounted at /etc/verbatim/tls.
   tlsSecret: ""

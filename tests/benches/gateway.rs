@@ -1,6 +1,6 @@
 //! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls`, with the rule `json-schema` or
 //! with `schema-registry` for `avro`, and `kroxylicious` without a filter. Both validators are also measured as native code.
-//! The part `switch` compares a gateway with `--target` before and after a switch.
+//! The part `switch` compares a gateway with `--target` before a switch, between two waves, and afterwards.
 //! The values are 1 KiB of JSON or Avro, and latency is measured at 1,000 of them per second. The part `idle`
 //! measures the memory for connections, without and with TLS.
 //!
@@ -160,19 +160,18 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
 }
 
 fn around_switch(rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
-    let (mut site, mut all) =
-        (Plain::start(1, [Duration::ZERO; 2])?.context("Kafka is missing")?, Vec::new());
-    for name in ["with-target", "switched"] {
-        if name == "switched" {
-            bench::create_topic(&bench::client(site.active())?, "moved", 1)?;
-            site.end_switch(site.migrate("--yes")?)?;
+    let (site, mut all) = (Plain::start(1, [Duration::ZERO; 2])?.context("Kafka is missing")?, Vec::new());
+    for name in ["with-target", "between-waves", "switched"] {
+        if name != "with-target" {
+            bench::create_topic(&bench::client(site.active())?, name, PARTITIONS)?;
+            site.move_wave(if name == "switched" { "" } else { "--wave topic:between-waves" })?;
+            // The name keeps its owner.
+            bench::delete_topic(&Client::connect(site.gateway.address())?, name)?;
         }
-        let direct = Route {
-            name: "direct",
-            address: site.active().bootstrap().parse()?,
-            proxy: None,
-            rounds: Vec::new(),
-        };
+        let [old, new] = &site.clusters;
+        let owner = if name == "with-target" { old } else { new };
+        let direct =
+            Route { name: "direct", address: owner.bootstrap().parse()?, proxy: None, rounds: Vec::new() };
         let own = Route {
             name,
             address: site.gateway.address(),
@@ -180,7 +179,7 @@ fn around_switch(rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
             rounds: Vec::new(),
         };
         let mut routes = [direct, own];
-        take_turns(&bench::client(site.active())?, &mut routes, rounds, Clients::start(percent, 0)?)?;
+        take_turns(&bench::client(owner)?, &mut routes, rounds, Clients::start(percent, 0)?)?;
         print_table(&routes);
         all.extend(routes);
     }

@@ -17,13 +17,15 @@ use verbatim_tests::{bench, workspace};
 const SMALL: Size = Size { applications: 20, partitions: 10, idle_ids: 0 };
 const LARGE: Size = Size { applications: 200, ..SMALL };
 /// Each with the round-trip times of the old and the new cluster, in milliseconds.
-const CASES: [(&str, Size, [u64; 2]); 6] = [
+const CASES: [(&str, Size, [u64; 2]); 8] = [
     ("200", SMALL, [0, 0]),
     ("far-old", SMALL, [40, 0]),
     ("far-new", SMALL, [0, 40]),
     ("2000", LARGE, [0, 0]),
     ("idle-ids", Size { idle_ids: 100_000, ..LARGE }, [0, 0]),
     ("10000", Size { partitions: 50, ..LARGE }, [0, 0]),
+    ("wave", SMALL, [0, 0]),
+    ("wave-of-10000", SMALL, [0, 0]),
 ];
 /// The time for automatic commits, and for the writes without a switch.
 const CALM: Duration = Duration::from_secs(6);
@@ -35,6 +37,10 @@ fn main() -> anyhow::Result<()> {
     println!("| case | direction | without a switch | predicted | longest write |\n|---|---|---|---|---|");
     for (name, size, distances) in CASES.into_iter().filter(|(name, ..)| is_selected(name)) {
         let mut site = Plain::start(1, distances.map(Duration::from_millis))?.context("Kafka is missing")?;
+        for number in 0..if name == "wave-of-10000" { 98 } else { 0 } {
+            bench::create_topic(&bench::client(site.active())?, &format!("staying-{number}"), 100)?;
+        }
+        let wave = if name.starts_with("wave") { "--wave crowd" } else { "" };
         let mut crowd = Crowd::start(&site, size)?.context("Python is missing")?;
         for (round, direction) in
             (0..setting("VERBATIM_BENCH_ROUNDS", 2)?).zip(["forward", "back"].iter().cycle())
@@ -43,7 +49,7 @@ fn main() -> anyhow::Result<()> {
             let calm = crowd.longest_write()?.as_secs_f64();
             // The plan may refuse the default hold for this size on a small machine.
             let hold = if size.partitions > LARGE.partitions { "--hold-ms 25000" } else { "" };
-            let ended = site.end_switch(site.migrate(&format!("--groups .* --yes {hold}"))?)?;
+            let ended = site.end_switch(site.migrate(&format!("--groups .* --yes {hold} {wave}"))?)?;
             fs::write(folder.join(format!("pause-{name}-{round}.log")), ended.to_string())?;
             let predicted = ended
                 .last("migration-plan")?

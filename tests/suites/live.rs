@@ -20,4 +20,4 @@ mod refusals;
 mod round_trips;
 mod runbooks;
 mod size;
-mod tls;
+pub(crate) mod tls;

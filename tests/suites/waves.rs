@@ -1,10 +1,14 @@
 //! The plan and the status page order the applications that have used a gateway. They then move beside a running mirror.
 
+mod administration;
+mod jobs;
 mod kept;
 mod mirror;
+mod oracle;
 mod plain;
 mod repeated;
 mod secured;
+mod upgrade;
 
 use self::mirror::Mirror;
 use crate::gateway::wire::{Wire, codes, encoded, name, produce};

@@ -49,6 +49,9 @@ pub(super) struct Gateway {
     /// For a fail-over: another server, such as an ingress, answers at the address of the lost cluster
     #[arg(long, requires = "fail_over_from")]
     address_reused: bool,
+    /// For a fail-over: let new records take the lost offsets of partitions that have lost too many to skip them; stop their readers first
+    #[arg(long, requires = "fail_over_from")]
+    reuse_offsets: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -77,6 +80,7 @@ impl Gateway {
                 Assurances {
                     lost_records_max: self.lost_records_max,
                     is_address_reused: self.address_reused,
+                    reuses_offsets: self.reuse_offsets,
                 },
             );
             return super::block_on(recovery::fail_over(&settings, lost, self.dry_run, output));

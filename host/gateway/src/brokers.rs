@@ -2,6 +2,7 @@
 //!
 //! With [`BrokerNames`], all brokers have the bootstrap port.
 
+mod aliased;
 mod slots;
 
 use std::borrow::Cow;
@@ -18,6 +19,7 @@ use verbatim_broker::Listener;
 use verbatim_client::cluster::Broker;
 
 pub(crate) use self::slots::Slots;
+use crate::broker_ids;
 use crate::broker_names::BrokerNames;
 use crate::config::Role;
 
@@ -29,6 +31,9 @@ const BACKLOG: u32 = 1_024;
 
 /// Takes the socket of each port. A simulation has none.
 type Sockets = Option<mpsc::UnboundedSender<TcpListener>>;
+
+/// A broker, by its cluster and its id there.
+pub(crate) type BrokerId = (Role, i32);
 
 /// The broker that a client has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +64,8 @@ struct State {
     seen: BTreeMap<i32, Instant>,
     /// The brokers for which no other one may answer until they return.
     irreplaceable: BTreeSet<(Role, i32)>,
+    /// The cluster whose brokers have aliases. These count as further ids.
+    aliased: Option<Role>,
     slots: Slots,
     /// The port of each slot that is open.
     ports: BTreeMap<u16, u16>,
@@ -137,7 +144,7 @@ impl Brokers {
         let opened = Vec::from_iter(state.slots.clone().into_iter().map(|(slot, id)| {
             let (opened, remedy) =
                 (self.open_slot(state, slot), "each broker needs one of the ports after that of --listen");
-            match state.nodes.get(&(role, id)).filter(|node| node.is_running) {
+            match state.shown(role, id).filter(|node| node.is_running) {
                 Some(Node { address, .. }) => opened
                     .map(drop)
                     .with_context(|| format!("{remedy}, but broker {id} gets none (it runs at {address})")),
@@ -169,16 +176,19 @@ impl Brokers {
     }
 
     /// Returns the port that a client is told for a broker in a response, which may be new. It is 0 if there is none.
-    pub(crate) fn advertise(&self, role: Role, id: i32, host: &str, port: i32) -> u16 {
+    pub(crate) fn advertise(&self, (role, id): BrokerId, shown: i32, host: &str, port: i32) -> u16 {
         let state = &mut *self.state();
         if id >= 0 && state.nodes.get(&(role, id)).is_none_or(|node| !node.is_running) {
             let address =
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
             state.nodes.insert((role, id), Node { address, is_running: false, unlisted: None });
             state.seen.insert(id, Instant::now());
-            state.slots = slots::assign(&state.slots, &Slots::new(), &[id]);
         }
-        let port = slots::slot_of(&state.slots, id).and_then(|slot| self.open_slot(state, slot).ok());
+        if id >= 0 && slots::slot_of(&state.slots, shown).is_none() {
+            state.seen.insert(shown, Instant::now());
+            state.slots = slots::assign(&state.slots, &Slots::new(), &[id, shown]);
+        }
+        let port = slots::slot_of(&state.slots, shown).and_then(|slot| self.open_slot(state, slot).ok());
         port.and_then(|port| self.shifted(port)).unwrap_or(0)
     }
 
@@ -195,7 +205,7 @@ impl Brokers {
     /// Returns the broker for which a port or a name stands.
     pub(crate) fn behind(&self, role: Role, entrance: Entrance) -> Option<Broker> {
         let state = self.state();
-        let id = state.id_of(entrance)?;
+        let id = state.id_in(role, entrance)?;
         Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
     }
 
@@ -210,7 +220,7 @@ impl Brokers {
     /// Returns true if the broker of a port or a name is missing for so long that clients with fresh metadata no longer ask for it.
     pub(crate) fn has_left(&self, role: Role, entrance: Entrance) -> bool {
         let state = self.state();
-        state.id_of(entrance).is_some_and(|id| match state.nodes.get(&(role, id)) {
+        state.id_in(role, entrance).is_some_and(|id| match state.nodes.get(&(role, id)) {
             Some(node) => node.unlisted.is_some_and(|since| since.elapsed() >= NOTICED_WITHIN),
             // It has left before this gateway started.
             None => state.seen.contains_key(&id),
@@ -219,12 +229,12 @@ impl Brokers {
 
     pub(crate) fn forbid_substitute(&self, role: Role, entrance: Entrance) {
         let state = &mut *self.state();
-        state.irreplaceable.extend(state.id_of(entrance).map(|id| (role, id)));
+        state.irreplaceable.extend(state.id_in(role, entrance).map(|id| (role, id)));
     }
 
     pub(crate) fn allows_substitute(&self, role: Role, entrance: Entrance) -> bool {
         let state = self.state();
-        state.id_of(entrance).is_some_and(|id| !state.irreplaceable.contains(&(role, id)))
+        state.id_in(role, entrance).is_some_and(|id| !state.irreplaceable.contains(&(role, id)))
     }
 
     /// Returns the ids that a cluster has never named, with the ports that clients are told.
@@ -255,7 +265,7 @@ impl Brokers {
     pub(crate) fn status(&self, role: Role) -> Vec<BrokerStatus> {
         let state = self.state();
         let status =
-            state.seen.keys().map(|id| (id, state.nodes.get(&(role, *id)))).map(|(id, node)| BrokerStatus {
+            state.seen.keys().map(|id| (id, state.shown(role, *id))).map(|(id, node)| BrokerStatus {
                 id: *id,
                 address: node.map(|node| node.address.clone()),
                 name: self.names.as_ref().map(|names| names.of(*id)),
@@ -271,6 +281,17 @@ impl Brokers {
 }
 
 impl State {
+    /// Returns the broker that clients of a cluster know by this id.
+    fn shown(&self, role: Role, id: i32) -> Option<&Node> {
+        self.nodes.get(&(role, id)).or_else(|| self.nodes.get(&(self.aliased?, broker_ids::real(id)?)))
+    }
+
+    /// Returns the id that the broker of a port or a name has in a cluster. An alias still leads to it after the last wave.
+    fn id_in(&self, role: Role, entrance: Entrance) -> Option<i32> {
+        let (id, has) = (self.id_of(entrance)?, |id: &i32| self.nodes.contains_key(&(role, *id)));
+        Some(broker_ids::real(id).filter(|real| !has(&id) && has(real)).unwrap_or(id))
+    }
+
     fn id_of(&self, entrance: Entrance) -> Option<i32> {
         match entrance {
             Entrance::Bootstrap => None,
@@ -284,11 +305,15 @@ impl State {
 
 fn open(address: SocketAddr, sockets: &Sockets) -> std::io::Result<SocketAddr> {
     let Some(sockets) = sockets else { return Ok(address) };
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
+    let socket = bind(address)?;
     let address = socket.local_addr()?;
     // This fails only after the shutdown.
     _ = sockets.send(socket.listen(BACKLOG)?);
     Ok(address)
+}
+
+fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address).map(|()| socket)
 }

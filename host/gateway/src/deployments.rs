@@ -49,9 +49,9 @@ impl Deployments {
         let (era, mut away) = (Arc::clone(&eras.rest), BTreeSet::new());
         runtime.block_on(shared.side(&era).read_table())?;
         let mut partitions = runtime.block_on(list(shared.side(&era)))?;
-        if let Some((split, other)) = eras.split.as_ref().zip(shared.other_side(&era)) {
+        if let Some(other) = eras.away.as_ref().and(shared.other_side(&era)) {
             let mut moved = runtime.block_on(list(other))?;
-            moved.retain(|name, _| split.is_topic_away(name).unwrap_or(!partitions.contains_key(name)));
+            moved.retain(|name, _| eras.is_away(eras.of_topic(name)));
             away.extend(moved.keys().cloned());
             partitions.append(&mut moved);
         }

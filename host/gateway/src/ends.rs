@@ -6,7 +6,7 @@ use verbatim_batch::Header;
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::shape::fields::Fields;
-use verbatim_switch::Ends;
+use verbatim_switch::Eras;
 
 use crate::field;
 
@@ -31,12 +31,12 @@ impl BatchLengths {
     }
 }
 
-pub(crate) fn note(ends: &Ends, key: i16, response: &Fields, written: &BatchLengths) {
+pub(crate) fn note(eras: &Eras, key: i16, response: &Fields, written: &BatchLengths) {
     let offset = match ApiKey::from_number(key) {
         Some(ApiKey::Produce) => field::BASE_OFFSET,
         Some(ApiKey::Fetch) => field::HIGH_WATERMARK,
         Some(ApiKey::ListOffsets) => field::OFFSET,
-        Some(ApiKey::Metadata) => return note_ids(ends, response),
+        Some(ApiKey::Metadata) => return note_ids(eras, response),
         _ => return,
     };
     let (mut topic, mut index, mut is_accepted) = ("", 0, false);
@@ -52,20 +52,22 @@ pub(crate) fn note(ends: &Ends, key: i16, response: &Fields, written: &BatchLeng
             field::NAME | field::TOPIC => topic = field.text(),
             field::INDEX | field::PARTITION_INDEX => index = field.number().try_into().unwrap_or(-1),
             field::ERROR_CODE => is_accepted = field.number() == 0,
-            _ if is_accepted && field.number() >= 0 => {
-                ends.raise(topic, index, field.number().saturating_add(written.get(topic, index)))
-            }
+            _ if is_accepted && field.number() >= 0 => eras.of_topic(topic).ends.raise(
+                topic,
+                index,
+                field.number().saturating_add(written.get(topic, index)),
+            ),
             _ => {}
         }
     }
 }
 
-fn note_ids(ends: &Ends, response: &Fields) {
+fn note_ids(eras: &Eras, response: &Fields) {
     let mut topic = "";
     for field in response.all(&[field::NAME, field::TOPIC_ID]) {
         match (field.name, field.bytes.try_into().map(u128::from_be_bytes)) {
             (field::NAME, _) => topic = field.text(),
-            (_, Ok(id @ 1..)) if !topic.is_empty() => ends.identify(topic, id),
+            (_, Ok(id @ 1..)) if !topic.is_empty() => eras.of_topic(topic).ends.identify(topic, id),
             _ => {}
         }
     }

@@ -76,6 +76,12 @@ pub(crate) async fn follow_brokers(shared: &Shared) -> anyhow::Result<()> {
     });
     shared.problems.set("replicas", few, "Add replicas with kafka-reassign-partitions.sh.");
     shared.brokers.update(side.role, running);
+    let away = shared
+        .switch
+        .gate
+        .next_away()
+        .and_then(|is_active| shared.sides().find(|one| (one.role == side.role) == is_active));
+    shared.brokers.give_aliases(away.map(|away| away.role));
     shared.brokers.assign(&side.table().slots());
     shared.brokers.open_ports(side.role)
 }
@@ -100,7 +106,7 @@ pub(crate) async fn keep_storing_ports(shared: Arc<Shared>) {
         if !changes(side.table()).is_empty()
             && let Ok(table) = side.read_table().await
             && shared.switch.gate.has_lease()
-            && shared.switch.troubles().failure.is_none()
+            && shared.switch.task_errors().failure.is_none()
         {
             // The registration reports the same errors.
             _ = side.site.write(&changes(table)).await;

@@ -16,10 +16,6 @@ pub(crate) struct Leaders(Option<(Instant, Arc<Topics>)>);
 type Topics = BTreeMap<String, BTreeMap<i32, i32>>;
 
 impl Leaders {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_none()
-    }
-
     pub(crate) fn of(&self, topic: &str, index: i32) -> Option<i32> {
         self.0.as_ref()?.1.get(topic)?.get(&index).copied()
     }

@@ -3,13 +3,15 @@
 //!
 //! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
 //! - `secrets` follows their files, `passwords` decides which are valid, and `refusals` remembers who was not let in.
-//! - `brokers` gives each broker a port or a host name, and `versions` decides which requests are offered.
+//! - `brokers` gives each broker a port or a host name, and `api` lists the requests that are offered, and where each goes.
 //! - `produce` applies the `rules`, which the `follower` takes from the `table` that all gateways of a cluster share.
 //! - `withheld` keeps clients from changing the topic of that table.
 //! - `deployments` writes to that table on behalf of the `module` commands.
 //! - `switching` prepares a live migration from one `side` to the other, and `translation` hides it from the clients.
-//! - Between the waves of a migration, `copies` serves the readers of the other cluster's topics, and `misplaced` reports refusals.
+//! - Between the waves of a migration, the `items` of a request go to their owners, and `misplaced` reports what must wait.
 
+mod api;
+mod broker_ids;
 mod broker_names;
 mod brokers;
 mod certificates;
@@ -17,14 +19,15 @@ mod clients;
 mod config;
 mod connection;
 mod continued;
-mod copies;
 mod counters;
 mod deployments;
 mod detours;
 mod ends;
+mod fetch_session;
 mod field;
 mod follower;
 mod franz_go;
+mod items;
 mod leaders;
 mod librdkafka;
 mod logins;
@@ -64,7 +67,7 @@ use verbatim_modules::{Modules, Topics};
 use verbatim_monitor::{Endpoint, Health, Site as _};
 use verbatim_net::server::{Server, Simulated};
 use verbatim_switch::Participant;
-pub use verbatim_switch::{Assurances, FailedOver, Losses};
+pub use verbatim_switch::{Assurances, FailedOver, Losses, respect_waves};
 
 pub use broker_names::BrokerNames;
 use brokers::Brokers;

@@ -1,48 +1,75 @@
-//! Reports the requests for a topic, a group or a transactional id that belongs to the other cluster, during a migration in waves.
+//! Delays and reports the requests that no single cluster can serve between two waves.
 
-use verbatim_switch::{Operation, Split};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use verbatim_monitor::quoted;
+use verbatim_net::server::relay::Closed;
+use verbatim_switch::{Pass, Resource};
 
 use crate::shared::Shared;
 
 const SUBJECT: &str = "application ";
+/// The time before a connection is closed. Its client connects again at once, and repeats its requests in their order.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Ends the problems after a switch, which may have solved them. The others return with their next request.
 pub(crate) fn forget(shared: &Shared) {
     shared.problems.end_all(SUBJECT);
 }
 
-/// Shows the problem, and returns its text for the client.
-pub(crate) fn report(
-    shared: &Shared,
-    split: &Split,
-    application: &str,
-    (operation, name): (Operation, &str),
-) -> String {
-    let (is_away, home, away) = (split.is_away(application), split.home.address(), split.away.address());
-    let (ours, theirs) = if is_away { (away, home) } else { (home, away) };
-    let refused = match operation {
-        Operation::Read => format!("read the topic {name}, which has moved to {theirs}"),
-        Operation::Write => format!("write to the topic {name}, which is writable only at {theirs}"),
-        Operation::Group => format!("use the group {name}, whose members are at {theirs}"),
-        Operation::Transaction => format!("use the transactional id {name}, whose producer is at {theirs}"),
+/// Returns the problem if a transaction would span both clusters.
+pub(crate) fn transaction(shared: &Shared, Pass { eras, subject, .. }: &Pass) -> Option<String> {
+    let (away, [(Resource::TransactionalId, id), others @ ..]) = (eras.away.as_ref()?, &*subject.names)
+    else {
+        return None;
     };
-    let remedy = match (is_away, operation) {
-        (false, _) => {
-            // A client chooses its name, and an operator may paste this into a shell.
-            let is_plain =
-                application.chars().all(|char| char.is_ascii_alphanumeric() || "._-".contains(char));
-            let name = if is_plain { application } else { "NAME" };
-            format!(
-                "Move the application too: repeat the migration's command with --wave application:{name}."
-            )
-        }
-        (true, Operation::Write) => format!(
-            "Move the topic by repeating the migration's command with --wave topic:{name}, or return the application with --back."
+    let is_away = eras.is_away(eras.of(Resource::TransactionalId, id));
+    let foreign = others.iter().filter(|(resource, name)| eras.is_away(eras.of(*resource, name)) != is_away);
+    let names = foreign
+        .map(|(resource, name)| format!("{}:{name}", resource.word()))
+        .reduce(|all, one| all + "," + &one)?;
+    let (old, new, application) = (eras.rest.site.address(), away.address(), &subject.application);
+    let (ours, theirs, option) = if is_away { (&new, &old, "") } else { (&old, &new, " --back") };
+    let mut remedy = format!(
+        "Run `verbatim migrate --direct --live --source {old} --target {new}{}{option} --wave {}`, with your other options of the migration.",
+        String::from_iter(
+            eras.patterns().map(|(option, pattern)| format!(" --{option} {}", quoted(pattern)))
         ),
-        (true, _) => "Move the other applications that use it, or return this one with --back.".to_owned(),
-    };
-    let problem = format!("the application {application} uses {ours}, so it cannot {refused}");
+        quoted(&names)
+    );
+    if !is_away {
+        remedy += &format!(
+            " Or move the transactions instead, with --wave {} and without --back.",
+            quoted(&format!("application:{application}"))
+        );
+    }
+    Some(report(
+        shared,
+        application,
+        format!("the transactions of {id} at {ours} wait, because {theirs} has {names}"),
+        &remedy,
+    ))
+}
+
+pub(crate) fn share_consumer(shared: &Shared, application: &str) -> String {
+    let problem =
+        "a share consumer waits for a topic that has moved, because its group cannot follow".to_owned();
+    report(
+        shared,
+        application,
+        problem,
+        "Return its topics with --back --wave topic:NAME, and move them with the last wave.",
+    )
+}
+
+pub(crate) async fn delay(problem: String) -> Result<(), Closed> {
+    sleep(PAUSE).await;
+    Err(Closed::because(problem))
+}
+
+fn report(shared: &Shared, application: &str, problem: String, remedy: &str) -> String {
     shared.counters.misplaced.add(1);
-    shared.problems.set(&format!("{SUBJECT}{application}"), Some(&problem), &remedy);
-    format!("{problem}. {remedy}")
+    shared.problems.set(&format!("{SUBJECT}{application}"), Some(&problem), remedy);
+    problem
 }

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use verbatim_protocol::frame::LENGTH_BYTES;
+use verbatim_protocol::messages::fetch_request::FetchPartition;
 use verbatim_protocol::messages::fetch_request::FetchTopic;
+use verbatim_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use verbatim_protocol::messages::list_offsets_request::ListOffsetsTopic;
-use verbatim_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
+use verbatim_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ProduceRequest};
 use verbatim_protocol::shape::Limits;
-use verbatim_protocol::{ApiKey, Request, RequestBody, Response, response};
+use verbatim_protocol::{ApiKey, ErrorCode, Request, RequestBody, Response, response};
+
+use crate::brokers::BrokerId;
 
 /// The longest wait of a fetch from several leaders. The records of one would otherwise wait for the others.
 const SHARED_WAIT_MS: i32 = 100;
@@ -18,8 +22,8 @@ const NO_SESSION: (i32, i32) = (0, -1);
 pub(crate) trait Partitioned: RequestBody + Clone {
     fn partitions(&self) -> impl Iterator<Item = (&str, i32)>;
 
-    /// Returns the part for each broker.
-    fn split(self, broker_of: impl Fn(&str, i32) -> i32) -> BTreeMap<i32, Self>;
+    /// Returns the part for each broker. `next_broker` returns that of each partition in turn.
+    fn split(self, next_broker: impl FnMut() -> BrokerId) -> BTreeMap<BrokerId, Self>;
 
     fn append(all: &mut Self::Response, part: Self::Response);
 }
@@ -31,12 +35,12 @@ macro_rules! partitioned {
                 self.$topics.iter().flat_map(|topic| topic.$partitions.iter().map(|one| (topic.$name.as_str(), one.$index)))
             }
 
-            fn split(mut self, broker_of: impl Fn(&str, i32) -> i32) -> BTreeMap<i32, Self> {
+            fn split(mut self, mut next_broker: impl FnMut() -> BrokerId) -> BTreeMap<BrokerId, Self> {
                 let mut parts = BTreeMap::new();
                 for mut topic in std::mem::take(&mut self.$topics) {
                     let mut by_broker = BTreeMap::new();
                     for one in std::mem::take(&mut topic.$partitions) {
-                        let broker = broker_of(topic.$name.as_str(), one.$index);
+                        let broker = next_broker();
                         by_broker.entry(broker).or_insert_with(|| topic.clone()).$partitions.push(one);
                     }
                     for (broker, topic) in by_broker {
@@ -107,8 +111,37 @@ pub(crate) fn is_for_leaders(request: &FetchRequest) -> bool {
     request.session_epoch <= 0 && request.rack_id.is_empty()
 }
 
+/// Takes the topics of the other cluster out of a full fetch, and returns the results that send the client there.
+///
+/// A single partition is left to be forwarded: it waits for no other, and kafka-go needs seconds to change its broker.
+pub(crate) fn take_foreign(
+    request: &mut FetchRequest,
+    is_foreign: impl Fn(&str) -> bool,
+) -> Option<FetchResponse> {
+    if request.session_epoch > 0 || request.partitions().count() == 1 && is_for_leaders(request) {
+        return None;
+    }
+    let moved = |one: &FetchPartition| {
+        PartitionData::default()
+            .with_partition_index(one.partition)
+            .with_error_code(ErrorCode::NotLeaderOrFollower.number())
+            .with_high_watermark(-1)
+    };
+    let foreign = request.topics.extract_if(.., |topic| is_foreign(&topic.topic));
+    let results = Vec::from_iter(foreign.map(|topic| {
+        FetchableTopicResponse::default()
+            .with_partitions(topic.partitions.iter().map(moved).collect())
+            .with_topic(topic.topic)
+    }));
+    if results.is_empty() {
+        return None;
+    }
+    request.max_wait_ms = 0;
+    Some(FetchResponse::default().with_responses(results))
+}
+
 /// Lets the parts of a fetch together keep the limits of the whole.
-pub(crate) fn share_limits(parts: &mut BTreeMap<i32, FetchRequest>) {
+pub(crate) fn share_limits(parts: &mut BTreeMap<BrokerId, FetchRequest>) {
     let count = i32::try_from(parts.len()).unwrap_or(i32::MAX);
     for part in parts.values_mut() {
         (part.session_id, part.session_epoch) = NO_SESSION;

@@ -44,7 +44,7 @@ pub(crate) fn explained(shared: &Shared, user: Option<&str>, reason: &str) -> St
 fn era_of(shared: &Shared, user: &str) -> Arc<Era> {
     let (eras, client) =
         (shared.switch.gate.eras(), Client { principal: user.to_owned(), ..Client::default() });
-    Arc::clone(eras.of(&client.application()).unwrap_or(&eras.rest))
+    Arc::clone(eras.of_application(&client.application()))
 }
 
 /// Tells all gateways, also later ones, when a password has changed since the last switch.

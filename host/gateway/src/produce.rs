@@ -16,7 +16,7 @@ use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_modules::forwarded::Refusal;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
-use verbatim_switch::Era;
+use verbatim_switch::Eras;
 
 pub(crate) use self::enlarged::Enlarged;
 pub(crate) use self::judged::Judged;
@@ -31,7 +31,7 @@ use crate::shared::Shared;
 /// Judges the batches that are not `refused` yet. Returns an error if the connection must be closed.
 pub(crate) async fn judge(
     shared: &Shared,
-    era: &Era,
+    eras: &Eras,
     rules: Arc<Rules>,
     request: ProduceRequest,
     api_version: i16,
@@ -47,7 +47,7 @@ pub(crate) async fn judge(
         judged.wait_for_schema().await;
     }
     if !judged.enlarged.is_empty() {
-        Box::pin(judged.enlarged.fit(shared, era, &mut judged.request)).await?;
+        Box::pin(judged.enlarged.fit(shared, eras, &mut judged.request)).await?;
     }
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
@@ -56,7 +56,7 @@ pub(crate) async fn judge(
         *shared.counters.refusals().entry(module).or_default() += 1;
     }
     if judged.request.acks != 0 {
-        Box::pin(recognize_retries(shared, era, &mut judged.refused)).await;
+        Box::pin(recognize_retries(shared, eras, &mut judged.refused)).await;
         judged.sequences = Sequences::of(&judged.request, &judged.refused, &judged.rules);
     } else if judged.is_changed() {
         // A broker would report the error by closing the connection, which loses later batches.
@@ -68,7 +68,7 @@ pub(crate) async fn judge(
     Ok(judged)
 }
 
-async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
+async fn recognize_retries(shared: &Shared, eras: &Eras, refused: &mut Refused) {
     let deadline = Instant::now() + LOOK_MAX;
     // Those that the translation has answered have no records here.
     for batch in refused.batches.values_mut() {
@@ -78,7 +78,11 @@ async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
             continue;
         };
         let partition = &Partition { topic: batch.topic.to_string(), index: batch.index };
-        let log = Log { cluster: &shared.side(era).cluster, partition, producer_id: header.producer_id };
+        let log = Log {
+            cluster: &shared.side(eras.of_topic(&partition.topic)).cluster,
+            partition,
+            producer_id: header.producer_id,
+        };
         let asked = async { timeout_at(deadline, log.original_of(&header)).await.ok() };
         match if Instant::now() < deadline { asked.await } else { None } {
             Some(Ok(Some(original))) => batch.answer = Answer::Stored(original),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use verbatim_switch::{Assurances, FailOver, FailedOver, Site};
+use verbatim_switch::{Assurances, ClusterLink, FailOver, FailedOver};
 
 use crate::config::{Access, Config};
 use crate::side::own_config;
@@ -17,15 +17,15 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    fn at(site: &Site) -> Self {
+    fn at(site: &ClusterLink) -> Self {
         let table = Table::new(site.settings(0).unwrap_or_default());
         let future = BTreeSet::from_iter(table.modules.patterns.iter().map(|pattern| pattern.as_topic().0));
         Self { cluster: site.address(), topics: table.topics().into_keys().chain(future).collect() }
     }
 }
 
-fn open(access: &Access) -> Site {
-    Site::new(&own_config(&access.own))
+fn open(access: &Access) -> ClusterLink {
+    ClusterLink::new(&own_config(&access.own))
 }
 
 /// Lets gateways serve a cluster whose topic has lost records.

@@ -7,15 +7,16 @@ use tokio::sync::watch;
 use verbatim_modules::Modules;
 use verbatim_modules::forwarded::Admission;
 use verbatim_net::server::{self, Protection};
-use verbatim_switch::{Era, Participant};
+use verbatim_switch::{Era, Eras, Participant};
 
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, Entrance};
 use crate::certificates::{self, Certificate};
 use crate::clients::Clients;
 use crate::config::{Config, Role};
 use crate::continued::Continued;
 use crate::counters::Counters;
 use crate::detours::Detours;
+use crate::items::Named;
 use crate::librdkafka::LastConnections;
 use crate::problems::Problems;
 use crate::refusals::Refusals;
@@ -94,6 +95,18 @@ impl Shared {
 
     pub(crate) fn other_side(&self, era: &Era) -> Option<&Side> {
         if self.switch.is_second(era) { Some(&self.bootstrap) } else { self.target.as_ref() }
+    }
+
+    /// Returns true if the cluster without the route owns an item.
+    pub(crate) fn is_away(&self, eras: &Eras, item: Named<'_>) -> bool {
+        match item {
+            Named::Name(resource, name) => eras.is_away(eras.of(resource, name)),
+            Named::TopicId(id) => {
+                self.switch.directory.name_of(eras, id).is_some_and(|name| eras.is_away(eras.of_topic(&name)))
+            }
+            Named::Broker(id) => self.brokers.is_alias(self.side(&eras.rest).role, Entrance::Name(id)),
+            Named::Cluster => false,
+        }
     }
 
     pub(crate) fn active(&self) -> &Side {

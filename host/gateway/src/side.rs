@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use verbatim_client::cluster::{Cluster, ClusterConfig};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_switch::Site;
+use verbatim_switch::ClusterLink;
 
 use crate::config::{Access, Role};
 use crate::logins::Logins;
@@ -21,7 +21,7 @@ pub(crate) struct Side {
     pub(crate) role: Role,
     /// For the gateway's own questions. It has other connections than the site, and gives up sooner.
     pub(crate) cluster: Cluster,
-    pub(crate) site: Arc<Site>,
+    pub(crate) site: Arc<ClusterLink>,
     table: Mutex<Arc<Table>>,
     pub(crate) versions: Asked,
     pub(crate) logins: Logins,
@@ -32,7 +32,7 @@ impl Side {
     pub(crate) fn new(role: Role, Access { own, logins }: Access) -> Self {
         let config = own_config(&own);
         let (site, cluster) =
-            (Arc::new(Site::new(&config)), Cluster::new(ClusterConfig { attempts_max: 2, ..config }));
+            (Arc::new(ClusterLink::new(&config)), Cluster::new(ClusterConfig { attempts_max: 2, ..config }));
         Self {
             role,
             cluster,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use tokio::time::{Instant, sleep, timeout};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_switch::{Era, Login, Presence, Stage, Supply, Troubles, timings};
+use verbatim_switch::{Aliases, Era, Login, Presence, Stage, TaskErrors, timings};
 
 use crate::shared::Shared;
 use crate::side::Side;
@@ -15,8 +15,6 @@ use crate::side::Side;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time after which a starting gateway goes on without a cluster that does not answer.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The lag from which on the copies that moved applications read are a problem.
-const LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Prepares the topic of the gateways. With two clusters, one may be missing: the new one before a migration, or the old one after it.
 pub(crate) async fn prepare(shared: &Shared) -> anyhow::Result<()> {
@@ -38,10 +36,19 @@ async fn look_at_both(shared: &Shared, target: &Side) -> anyhow::Result<()> {
 
 /// Waits until the gateway knows where the clients belong, and has loaded its rules.
 pub(crate) async fn until_routed(shared: &Shared) -> anyhow::Result<()> {
-    let (begun, mut prepared) = (Instant::now(), Instant::now());
+    let (begun, mut prepared, mut limit) = (Instant::now(), Instant::now(), timings().start_max);
     while !shared.switch.gate.has_lease() {
-        match (shared.switch.troubles().failure, &shared.target) {
-            (Some(failure), target) if target.is_none() || begun.elapsed() > timings().start_max => {
+        // A conversion waits for the lease of each gateway that was killed.
+        let converts = shared.sides().any(|side| {
+            side.site.route().is_ok_and(|route| route.needs_conversion() && route.stage != Stage::Left)
+        });
+        if converts {
+            limit = timings().start_max + timings().lease_expiry();
+        }
+        match (shared.switch.task_errors().failure, &shared.target) {
+            (Some(failure), target)
+                if target.is_none() && limit == timings().start_max || begun.elapsed() > limit =>
+            {
                 bail!(failure)
             }
             // A cluster that was missing at the start may lack the topic.
@@ -83,7 +90,7 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
                 .context("the copy of the rules at the other cluster is not current")
         };
         let problem = looked.await.err();
-        let remedy = match shared.switch.gate.eras().split {
+        let remedy = match shared.switch.gate.eras().away {
             Some(_) => {
                 "The waves that have moved need it. Restore it, or run `verbatim gateway --fail-over-from` with its address."
             }
@@ -103,8 +110,8 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
         if shared.switch.gate.has_lease() {
             served = Instant::now();
         }
-        report_troubles(&shared, served.elapsed());
-        report_supply(&shared);
+        report_task_errors(&shared, served.elapsed());
+
         let eras = shared.switch.gate.eras();
         let era = &eras.rest;
         if std::mem::replace(&mut switches, eras.latest()) != switches {
@@ -115,7 +122,7 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
         if shared.target.is_some() {
             let problems = shared.switch.problems().into_iter().reduce(|all, one| format!("{all}; {one}"));
             let remedy = match era.number == 0
-                || eras.split.is_some()
+                || eras.away.is_some()
                 || shared.switch.gate.stage() != Stage::Serving
             {
                 true => "Correct this before the cut-over. The gateway checks it again by itself.",
@@ -129,9 +136,11 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
     }
 }
 
-fn report_troubles(shared: &Shared, without_lease: Duration) {
-    let (problems, Troubles { failure, unregistered, unsettled, unsafe_topic, unserved_wave }) =
-        (&shared.problems, shared.switch.troubles());
+fn report_task_errors(shared: &Shared, without_lease: Duration) {
+    let (
+        problems,
+        TaskErrors { failure, unregistered, unsettled, unsafe_topic, unserved_wave, placeholders },
+    ) = (&shared.problems, shared.switch.task_errors());
     // In each switch, a gateway is between two leases for a moment.
     let may_be_switching = shared.target.is_some() && failure.is_none() && without_lease < SILENCE_MAX;
     let obstacle = shared.switch.obstacle().filter(|_| *shared.is_serving.borrow() && !may_be_switching);
@@ -149,11 +158,11 @@ fn report_troubles(shared: &Shared, without_lease: Duration) {
     );
     problems.set(
         "waves",
-        unserved_wave.map(|why| format!("the requests of moved applications are not forwarded: {why}")),
+        unserved_wave.map(|why| format!("the requests for moved topics and groups are not forwarded: {why}")),
         "Restore the gateway's access to the cluster that they use. The gateway keeps trying.",
     );
-    problems.set(
-        "registration",
+    problems.set("placeholders", placeholders.map(|why| format!("groups in the other cluster may not be able to use {why}")), "Check that both clusters answer, and that the gateway's own user has Create and Alter on their topics. The gateway keeps trying.");
+    problems.set( "registration",
         unregistered.map(|why| format!("the gateway cannot write, so deployments and switches may fail: {why}")),
         "Clients do not need this. Restore the in-sync replicas of the topic, or raise the quota of the gateway's own user.",
     );
@@ -161,18 +170,6 @@ fn report_troubles(shared: &Shared, without_lease: Duration) {
         "cleanup.policy",
         unsafe_topic,
         "Correct it directly at the cluster, before records expire.",
-    );
-}
-
-fn report_supply(shared: &Shared) {
-    let Supply { failure, slowest, .. } = shared.switch.supply().unwrap_or_default();
-    let lag = slowest.filter(|(_, lag)| *lag >= LAG_MAX).map(|(topic, lag)| {
-        format!("moved applications get the records of {topic} at least {} seconds late", lag.as_secs())
-    });
-    shared.problems.set(
-        "mirror",
-        failure.map(|why| format!("moved applications may get no new records: {why}")).or(lag),
-        "Keep `verbatim mirror --direct` running for all topics that have not moved, and check its status page.",
     );
 }
 
@@ -198,6 +195,10 @@ fn presence(shared: &Shared, era: &Era) -> Presence {
     });
     Presence {
         logins: logins.collect(),
+        aliases: match shared.switch.gate.eras().away {
+            None => shared.brokers.foresee_aliases(there.role, &shared.listener),
+            Some(_) => Aliases::default(),
+        },
         problems: unfit
             .into_iter()
             .chain(shared.brokers.open_ports(there.role).err().map(|error| format!("{error:#}")))

@@ -1,13 +1,17 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know.
 
+pub(crate) mod aliases;
 pub(crate) mod brokers;
 mod commits;
 pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;
 pub(crate) mod pieces;
+mod placeholders;
 pub(crate) mod producers;
 pub(crate) mod resets;
+mod searches;
+pub(crate) mod topic_ids;
 pub(crate) mod transactions;
 pub(crate) mod uses;
 
@@ -18,73 +22,23 @@ use bytes::Bytes;
 use verbatim_client::cluster::{Broker, Partition};
 use verbatim_net::server::relay::Requests;
 use verbatim_protocol::messages::FindCoordinatorRequest;
-use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 use verbatim_protocol::shape::fields::{Fields, Shapes};
-use verbatim_protocol::shape::transactions::{
-    ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
-};
+use verbatim_protocol::shape::transactions::{ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN};
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::{Era, KeyType};
+use verbatim_switch::{Era, Eras, KeyType};
 
 use crate::field;
 use crate::shared::Shared;
 use crate::upstream::pool::{Coordinated, Pool};
 
-const TELEMETRY: [i16; 2] = [71, 72];
 /// The last version with a single key.
-const FIND_COORDINATOR_VERSION: i16 = 3;
-
-/// The APIs whose responses the gateway awaits, because it may have to ask again or to answer in the coordinator's place.
-pub(crate) const COORDINATED: [i16; 12] = [
-    ApiKey::OffsetCommit.number(),
-    ApiKey::OffsetFetch.number(),
-    ApiKey::JoinGroup.number(),
-    ApiKey::Heartbeat.number(),
-    ApiKey::LeaveGroup.number(),
-    ApiKey::SyncGroup.number(),
-    ApiKey::InitProducerId.number(),
-    ADD_PARTITIONS_TO_TXN,
-    ADD_OFFSETS_TO_TXN,
-    END_TXN,
-    TXN_OFFSET_COMMIT,
-    CONSUMER_GROUP_HEARTBEAT,
-];
-/// The APIs that a coordinator refuses while a group has members.
-pub(crate) const DELETING: [i16; 2] = [ApiKey::DeleteGroups.number(), ApiKey::OffsetDelete.number()];
-/// The other APIs with leader epochs or topic ids.
-const OF_LOGS: [i16; 8] = [
-    ApiKey::OffsetForLeaderEpoch.number(),
-    ApiKey::Produce.number(),
-    ApiKey::Fetch.number(),
-    ApiKey::ListOffsets.number(),
-    ApiKey::Metadata.number(),
-    ApiKey::DeleteTopics.number(),
-    ApiKey::DescribeTopicPartitions.number(),
-    CONSUMER_GROUP_DESCRIBE,
-];
-
-/// Returns true for the requests that a consumer sends beside Fetch. No switch waits for them: it may not read its connection for minutes.
-pub(crate) fn only_reads(key: i16) -> bool {
-    matches!(
-        ApiKey::from_number(key),
-        Some(
-            ApiKey::Fetch
-                | ApiKey::ListOffsets
-                | ApiKey::Metadata
-                | ApiKey::FindCoordinator
-                | ApiKey::OffsetForLeaderEpoch
-        )
-    ) || TELEMETRY.contains(&key)
-}
-
-/// Returns the shapes of an API that is translated.
-pub(crate) fn shapes(key: i16) -> Option<Shapes> {
-    Shapes::of(key).filter(|_| OF_LOGS.contains(&key) || COORDINATED.contains(&key))
-}
+pub(crate) const FIND_COORDINATOR_VERSION: i16 = 3;
 
 /// One request whose response the gateway awaits. The broker always sees it, and thus checks the client's permissions.
 pub(crate) struct Exchange<'a, 'b> {
     pub(crate) shared: &'a Shared,
+    pub(crate) eras: &'a Eras,
+    /// That of the first name in the request.
     pub(crate) era: &'a Era,
     pub(crate) application: &'a str,
     pub(crate) key: i16,
@@ -98,7 +52,7 @@ impl Exchange<'_, '_> {
     /// Asks the coordinator. A client keeps the one that it knows until it gets an error, which some take for a reason to rejoin.
     async fn ask(&mut self, request: Fields) -> anyhow::Result<Fields> {
         let delay = Duration::from_millis(rebalance_ms(&request).unwrap_or(0));
-        let subject = if self.era.number > 0 { coordinated(self.key, &request) } else { None };
+        let subject = if self.eras.latest() > 0 { coordinated(self.key, &request) } else { None };
         let (asked, frame) = (self.pool.coordinator(subject.as_ref()), request.into_frame());
         let response = self.ask_at(&asked, frame.clone(), delay).await?;
         let Some(subject) =
@@ -183,15 +137,9 @@ fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
     all
 }
 
-fn replace_numbers(message: &mut Fields, names: &[&str], numbers: Vec<i64>) {
+pub(crate) fn replace_numbers(message: &mut Fields, names: &[&str], numbers: Vec<i64>) {
     let mut numbers = numbers.into_iter();
     message.change_numbers(names, |old| numbers.next().unwrap_or(old));
-}
-
-/// Returns false if a request does not contain this name, whatever its version is. A large one is not searched.
-pub(crate) fn may_name(frame: &[u8], name: &str) -> bool {
-    const SEARCHED_BYTES_MAX: usize = 16 << 10;
-    frame.len() > SEARCHED_BYTES_MAX || frame.windows(name.len().max(1)).any(|part| part == name.as_bytes())
 }
 
 /// Returns the client id of a request, and what follows it.

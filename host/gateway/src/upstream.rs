@@ -22,6 +22,7 @@ use verbatim_protocol::shape::Limits;
 use verbatim_protocol::{RequestBody, api, response};
 
 use self::expected::{Expected, Queue};
+use crate::config::Role;
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// The time for which a broker may read nothing. It does so during a quota's delay, and clients give up sooner.
@@ -30,7 +31,8 @@ const WRITE_MAX: Duration = Duration::from_secs(60);
 const RENEWAL_MAX: Duration = Duration::from_secs(330);
 /// Apache Kafka lets a client authenticate again only once a second.
 const SESSION_MIN: Duration = Duration::from_millis(1_100);
-const LOGIN_BYTES_MAX: usize = 1 << 20;
+/// The metadata of a whole cluster must fit.
+const RESPONSE_BYTES_MAX: u32 = 100 << 20;
 /// The first version with the lifetime of a session.
 const SASL_VERSION: i16 = 1;
 
@@ -38,39 +40,44 @@ pub(crate) const NO_LEASE: &str = "the gateway has not read its rules and its ro
 
 pub(crate) struct Upstream<'a> {
     broker: Broker,
+    role: Role,
     security: Security,
     writer: Writer,
-    /// The other half, until the login has succeeded. A broker that refuses it then ends no other connection of the client.
+    /// The other half, until it is attached. A broker that refuses the login or is silent then affects no other connection of the client.
     reader: Option<Reader>,
     queue: Queue<'a>,
     /// The time of the last request.
-    used: Instant,
+    pub(crate) used: Instant,
     /// The time from which on the session is renewed before a request.
     due: Option<Instant>,
 }
 
 impl<'a> Upstream<'a> {
     /// Connects and logs in. `greeting` is the client's ApiVersions request, which tells the broker the name of its software.
-    async fn open(
-        broker: Broker,
+    pub(crate) async fn open(
+        (role, broker): (Role, Broker),
         security: Security,
         greeting: Option<Bytes>,
         queue: Queue<'a>,
     ) -> Result<Self, ClientError> {
-        let mut upstream = within("connection", CONNECT_MAX, async {
+        within("connection", CONNECT_MAX, async {
             let (reader, writer) = security.open(&broker.address).await?;
             let (reader, used) = (Some(reader), Instant::now());
-            let mut upstream = Self { broker, security, writer, reader, queue, used, due: None };
+            let mut upstream = Self { broker, role, security, writer, reader, queue, used, due: None };
             if let Some(greeting) = greeting {
                 upstream.exchange(framed(greeting)).await?;
             }
             upstream.log_in().await.map(|()| upstream)
         })
-        .await?;
-        if let Some(reader) = upstream.reader.take() {
-            upstream.queue.send(Expected::From(upstream.broker.id, reader)).await.map_err(closed)?;
+        .await
+    }
+
+    /// Leaves the responses to the half of the client's connection that passes them on.
+    async fn attach(mut self) -> Result<Self, ClientError> {
+        if let Some(reader) = self.reader.take() {
+            self.queue.send(Expected::From((self.role, self.broker.id), reader)).await.map_err(closed)?;
         }
-        Ok(upstream)
+        Ok(self)
     }
 
     async fn log_in(&mut self) -> Result<(), ClientError> {
@@ -92,10 +99,8 @@ impl<'a> Upstream<'a> {
     /// Forwards a request of the client, and returns the response to the caller. The broker may have to wait for `delay` first.
     pub(crate) async fn ask(&mut self, frame: Bytes, delay: Duration) -> Result<Bytes, ClientError> {
         self.prepare().await?;
-        let response = self.submit(framed(frame)).await?;
         // Meanwhile, no one notices that the client has gone.
-        within("response", WRITE_MAX + delay, async { response.await.map_err(|_| closed("by the broker")) })
-            .await
+        within("response", WRITE_MAX + delay, self.exchange(framed(frame))).await
     }
 
     /// Makes a request of the gateway with the client's login. It waits behind no request for another client.
@@ -119,7 +124,7 @@ impl<'a> Upstream<'a> {
 
     async fn submit(&mut self, frame: impl Buf) -> Result<oneshot::Receiver<Bytes>, ClientError> {
         let (sender, response) = oneshot::channel();
-        self.queue.send(Expected::Own(self.broker.id, sender)).await.map_err(closed)?;
+        self.queue.send(Expected::Own((self.role, self.broker.id), sender)).await.map_err(closed)?;
         self.write(frame).await.map(|()| response)
     }
 
@@ -162,15 +167,15 @@ impl Channel for Upstream<'_> {
     }
 }
 
-fn own_frame<R: RequestBody>(version: i16, request: &R) -> Result<Bytes, api::EncodeError> {
+pub(crate) fn own_frame<R: RequestBody>(version: i16, request: &R) -> Result<Bytes, api::EncodeError> {
     api::encode_with(R::KEY, version, 0, Some("verbatim-gateway"), &|out| request.encode_body(version, out))
 }
 
 async fn first_response(reader: &mut Reader) -> Option<Bytes> {
-    let length =
-        usize::try_from(reader.read_i32().await.ok()?).ok().filter(|length| *length <= LOGIN_BYTES_MAX)?;
-    let mut frame = vec![0; length];
-    reader.read_exact(&mut frame).await.ok().map(|_| frame.into())
+    let (length, mut frame) =
+        (reader.read_u32().await.ok().filter(|length| *length <= RESPONSE_BYTES_MAX)?, Vec::new());
+    let read = reader.take(length.into()).read_to_end(&mut frame).await.ok()?;
+    (read.try_into() == Ok(length)).then(|| frame.into())
 }
 
 /// Puts the length before a frame.
@@ -178,7 +183,7 @@ pub(crate) fn framed(frame: Bytes) -> impl Buf {
     Buf::chain(std::io::Cursor::new(i32::try_from(frame.len()).unwrap_or(i32::MAX).to_be_bytes()), frame)
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     what: &'static str,
     waited: Duration,
     work: impl Future<Output = Result<T, ClientError>>,
@@ -186,6 +191,6 @@ async fn within<T>(
     timeout(waited, work).await.unwrap_or(Err(ClientError::Timeout { what, waited }))
 }
 
-fn closed(reason: impl ToString) -> ClientError {
+pub(crate) fn closed(reason: impl ToString) -> ClientError {
     ClientError::Closed { reason: reason.to_string() }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use verbatim_net::server::Protection;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::all_of;
-use verbatim_switch::Site;
+use verbatim_switch::ClusterLink;
 
 use crate::certificates;
 use crate::config::Config;
@@ -22,7 +22,7 @@ pub async fn warnings(config: &Config) -> Vec<String> {
     let certificates = certificates::all(listener, metrics, clusters().map(|access| &access.logins));
     let mut all = Vec::from_iter(certificates.iter().filter_map(|one| one.problem(now_ms())));
     for access in clusters() {
-        let site = Site::new(&own_config(&access.own));
+        let site = ClusterLink::new(&own_config(&access.own));
         all.extend(users_without_file(&site, &access.logins, listener).await);
         if config.target.is_some() {
             all.extend(site.shortcoming().await.ok().flatten().map(|found| found.text));
@@ -45,7 +45,7 @@ pub(crate) async fn log(shared: Arc<Shared>) {
 }
 
 /// Needs Describe on the cluster.
-async fn users_without_file(site: &Site, logins: &Logins, listener: &Protection) -> Option<String> {
+async fn users_without_file(site: &ClusterLink, logins: &Logins, listener: &Protection) -> Option<String> {
     listener.mechanisms().find(|name| name.starts_with("SCRAM"))?;
     let users = BTreeSet::from_iter(site.cluster.scram_users().await.ok()?.into_keys().map(|(user, _)| user));
     let lacking = &users - &logins.names().into_iter().chain(logins.own.user()).collect();

@@ -20,6 +20,8 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::protocol::StrBytes;
 use verbatim_protocol::{ApiKey, ErrorCode, Request, Response};
 
+use crate::items::TOPIC;
+
 /// The APIs that can create a topic, and those beside Produce that can change its records or how they are kept.
 pub(crate) const CREATING: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::CreateTopics];
 pub(crate) const CHANGING: [ApiKey; 6] = [
@@ -31,35 +33,22 @@ pub(crate) const CHANGING: [ApiKey; 6] = [
     ApiKey::IncrementalAlterConfigs,
 ];
 const OWN: &str = "this topic has the rules and the route of the gateways; change it directly at the cluster";
-const BY_ID: &str = "between the waves of a migration, gateways delete topics only by their names";
 /// The words of a broker.
 const DENIED: &str = "Authorization failed.";
 const REFUSED: i16 = ErrorCode::TopicAuthorizationFailed.number();
-pub(crate) const POLICY_VIOLATION: i16 = 44;
-pub(crate) const TOPIC: i8 = 2;
+const POLICY_VIOLATION: i16 = 44;
 
-pub(crate) struct Protected<'a> {
+pub(crate) struct Protected {
     /// The id of the topic of the gateways.
     pub(crate) own_id: Uuid,
     /// The missing topics that must not be created, each with the reason, unless the client may not know of it.
     pub(crate) elsewhere: BTreeMap<String, Option<String>>,
-    /// Between the waves of a migration, returns the reason why a topic must not be changed.
-    pub(crate) foreign: Option<Objection<'a>>,
 }
-
-pub(crate) type Objection<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// An error code with its message.
 type Refusal = (i16, StrBytes);
 
-impl Protected<'_> {
-    fn against_change(&self, topic: &str) -> Option<Refusal> {
-        match topic {
-            GATEWAYS_TOPIC => Some((REFUSED, OWN.into())),
-            _ => Some((POLICY_VIOLATION, self.foreign?(topic)?.into())),
-        }
-    }
-
+impl Protected {
     fn against_creation(&self, topic: &str) -> Option<Refusal> {
         match topic {
             GATEWAYS_TOPIC => Some((REFUSED, OWN.into())),
@@ -73,12 +62,12 @@ impl Protected<'_> {
     }
 
     fn against_deletion(&self, name: Option<&TopicName>, id: Uuid) -> Option<Refusal> {
-        match name {
-            _ if !id.is_nil() && id == self.own_id => Some((REFUSED, OWN.into())),
-            Some(name) if id.is_nil() || name.as_str() == GATEWAYS_TOPIC => self.against_change(name),
-            _ => self.foreign.map(|_| (POLICY_VIOLATION, BY_ID.into())),
-        }
+        against_change(if !id.is_nil() && id == self.own_id { GATEWAYS_TOPIC } else { name? })
     }
+}
+
+fn against_change(topic: &str) -> Option<Refusal> {
+    (topic == GATEWAYS_TOPIC).then(|| (REFUSED, OWN.into()))
 }
 
 /// Returns the topics that a request creates if they are missing.
@@ -93,12 +82,12 @@ pub(crate) fn created(request: &Request) -> Box<dyn Iterator<Item = &str> + '_> 
 }
 
 /// Returns a response with only the results of the removed topics, or `None` if the request is unchanged.
-pub(crate) fn take(request: &mut Request, protected: &Protected<'_>) -> Option<Response> {
+pub(crate) fn take(request: &mut Request, protected: &Protected) -> Option<Response> {
     // The two APIs for configs have the same fields, but types of their own.
     macro_rules! of_configs {
         ($request:ident, $module:ident, $response:ident) => {{
             let taken = refused(&mut $request.resources, |one| {
-                protected.against_change(Some(&one.resource_name).filter(|_| one.resource_type == TOPIC)?)
+                against_change(Some(&one.resource_name).filter(|_| one.resource_type == TOPIC)?)
             });
             let results = taken.map(|(one, (code, text))| {
                 $module::AlterConfigsResourceResponse::default()
@@ -114,8 +103,8 @@ pub(crate) fn take(request: &mut Request, protected: &Protected<'_>) -> Option<R
         Request::Metadata(request) => of_metadata(request, protected),
         Request::CreateTopics(request) => of_creation(request, protected),
         Request::DeleteTopics(request) => of_deletion(request, protected),
-        Request::DeleteRecords(request) => of_records(request, protected),
-        Request::CreatePartitions(request) => of_partitions(request, protected),
+        Request::DeleteRecords(request) => of_records(request),
+        Request::CreatePartitions(request) => of_partitions(request),
         Request::AlterConfigs(request) => of_configs!(request, alter_configs_response, AlterConfigsResponse),
         Request::IncrementalAlterConfigs(request) => {
             of_configs!(request, incremental_alter_configs_response, IncrementalAlterConfigsResponse)
@@ -132,7 +121,7 @@ pub(crate) fn may_name(frame: &[u8], name: &str) -> bool {
 }
 
 /// Answers as a broker without `auto.create.topics.enable` does.
-fn of_metadata(request: &mut MetadataRequest, protected: &Protected<'_>) -> Option<Response> {
+fn of_metadata(request: &mut MetadataRequest, protected: &Protected) -> Option<Response> {
     let has_stayed = |name: &TopicName| protected.elsewhere.contains_key(name.as_str());
     let stayed = request.topics.as_mut()?.extract_if(.., |topic| topic.name.as_ref().is_some_and(has_stayed));
     let results = stayed.map(|topic| {
@@ -143,7 +132,7 @@ fn of_metadata(request: &mut MetadataRequest, protected: &Protected<'_>) -> Opti
     Some(MetadataResponse::default().with_topics(some(results)?).into())
 }
 
-fn of_creation(request: &mut CreateTopicsRequest, protected: &Protected<'_>) -> Option<Response> {
+fn of_creation(request: &mut CreateTopicsRequest, protected: &Protected) -> Option<Response> {
     let taken = refused(&mut request.topics, |topic| protected.against_creation(&topic.name));
     let results = taken.map(|(topic, (code, text))| {
         CreatableTopicResult::default()
@@ -154,8 +143,8 @@ fn of_creation(request: &mut CreateTopicsRequest, protected: &Protected<'_>) -> 
     Some(CreateTopicsResponse::default().with_topics(some(results)?).into())
 }
 
-fn of_deletion(request: &mut DeleteTopicsRequest, protected: &Protected<'_>) -> Option<Response> {
-    let by_name = refused(&mut request.topic_names, |name| protected.against_change(name))
+fn of_deletion(request: &mut DeleteTopicsRequest, protected: &Protected) -> Option<Response> {
+    let by_name = refused(&mut request.topic_names, |name| against_change(name))
         .map(|(name, refusal)| (Some(name), Uuid::nil(), refusal));
     let others =
         refused(&mut request.topics, |topic| protected.against_deletion(topic.name.as_ref(), topic.topic_id))
@@ -170,8 +159,8 @@ fn of_deletion(request: &mut DeleteTopicsRequest, protected: &Protected<'_>) -> 
     Some(DeleteTopicsResponse::default().with_responses(some(results)?).into())
 }
 
-fn of_records(request: &mut DeleteRecordsRequest, protected: &Protected<'_>) -> Option<Response> {
-    let taken = refused(&mut request.topics, |topic| protected.against_change(&topic.name));
+fn of_records(request: &mut DeleteRecordsRequest) -> Option<Response> {
+    let taken = refused(&mut request.topics, |topic| against_change(&topic.name));
     let results = taken.map(|(topic, (code, _))| {
         let partitions = topic.partitions.iter().map(|one| {
             DeleteRecordsPartitionResult::default()
@@ -184,8 +173,8 @@ fn of_records(request: &mut DeleteRecordsRequest, protected: &Protected<'_>) -> 
     Some(DeleteRecordsResponse::default().with_topics(some(results)?).into())
 }
 
-fn of_partitions(request: &mut CreatePartitionsRequest, protected: &Protected<'_>) -> Option<Response> {
-    let taken = refused(&mut request.topics, |topic| protected.against_change(&topic.name));
+fn of_partitions(request: &mut CreatePartitionsRequest) -> Option<Response> {
+    let taken = refused(&mut request.topics, |topic| against_change(&topic.name));
     let results = taken.map(|(topic, (code, text))| {
         CreatePartitionsTopicResult::default()
             .with_name(topic.name)

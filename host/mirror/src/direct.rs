@@ -20,6 +20,7 @@ pub(crate) mod gap_method;
 pub(crate) mod held;
 pub(crate) mod housekeeping;
 pub(crate) mod mandate;
+mod owners;
 pub(crate) mod permissions;
 mod promotion;
 pub(crate) mod protection;
@@ -35,10 +36,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use verbatim_protocol::topic_properties::REWRITE;
-
-pub use verbatim_protocol::names::STATE_TOPIC;
-
 pub use additions::Additions;
 pub use admission::{Admission, Refusal, Remote};
 #[doc(hidden)]
@@ -47,8 +44,13 @@ pub use copies::{Copies, Described};
 #[doc(hidden)]
 pub use mandate::{Mandate, Overtaken};
 #[doc(hidden)]
+pub use owners::{Owned, Owners};
+#[doc(hidden)]
 pub use promotion::Sealed;
 pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
+use verbatim_client::cluster::ClusterError;
+pub use verbatim_protocol::names::STATE_TOPIC;
+use verbatim_protocol::topic_properties::REWRITE;
 #[doc(hidden)]
 pub use {
     batcher::bulk_connections,
@@ -79,6 +81,7 @@ pub struct DirectConfig {
     pub has_precedence: bool,
     admission: Option<Shared<Arc<dyn Admission>>>,
     mandate: Option<Shared<Mandate>>,
+    owners: Option<Shared<Arc<dyn Owners>>>,
 }
 
 impl Default for DirectConfig {
@@ -93,6 +96,7 @@ impl Default for DirectConfig {
             has_precedence: false,
             admission: None,
             mandate: None,
+            owners: None,
         }
     }
 }
@@ -107,6 +111,19 @@ impl DirectConfig {
     #[doc(hidden)]
     pub fn set_mandate(&mut self, mandate: Mandate) {
         self.mandate = Some(Shared(Arc::new(AssertUnwindSafe(mandate))));
+    }
+
+    /// Lets the mirror leave out what the waves of a migration have moved.
+    #[doc(hidden)]
+    pub fn set_owners(&mut self, owners: Arc<dyn Owners>) {
+        self.owners = Some(Shared(Arc::new(AssertUnwindSafe(owners))));
+    }
+
+    pub(crate) async fn owned_by_target(config: Option<&Self>) -> Result<Owned, ClusterError> {
+        match config.and_then(|config| config.owners.as_ref()) {
+            Some(owners) => owners.0.at_target().await,
+            None => Ok(Owned::default()),
+        }
     }
 
     pub(crate) fn mandate(&self) -> Mandate {

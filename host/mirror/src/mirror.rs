@@ -94,6 +94,8 @@ pub use plan::{
 #[doc(hidden)]
 pub use plan::{Rehearsal, rehearse};
 pub use security::{SecurityAction, SecurityChange};
+#[doc(hidden)]
+pub use target::create_placeholders;
 
 use crate::inventory::Inventory;
 use context::MirrorContext;

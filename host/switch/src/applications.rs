@@ -81,6 +81,18 @@ fn printable(name: &str) -> String {
     name.replace(char::is_control, "\u{fffd}")
 }
 
+/// Returns what the transactional ids of a program have in common, also after a restart: all before a UUID, without numbers.
+pub(crate) fn stem(transactional_id: &str) -> String {
+    let words = Vec::from_iter(transactional_id.split('-'));
+    let random = words.windows(5).position(is_uuid).unwrap_or(words.len());
+    family(&words.get(..random).unwrap_or_default().join("-"))
+}
+
+/// Returns what the ids of one application have in common.
+pub(crate) fn family(transactional_id: &str) -> String {
+    transactional_id.replace(|letter: char| letter.is_ascii_digit(), "")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,83 +7,51 @@
 //! - [`CutOver`] is the command's part. It stops the clients, and writes the [`Handover`] that they need at the other cluster.
 //! - [`Participant`] is a gateway's part. It opens and closes the [`Gate`], moves the groups, and acts for a command that has died.
 //! - [`FailOver`] takes the place of a switch if one of the clusters is lost.
-//! - [`Waves`] orders the applications by what the gateways have seen them read and write. A [`Movement`] switches only some of them.
-//!   A gateway then serves several [`Eras`], and its [`Split`] keeps each topic writable in one cluster.
+//! - [`Waves`] orders the applications by what the gateways have seen them read and write. A [`Movement`] switches only some
+//!   topics, groups and transactional ids. A gateway then serves several [`Eras`], which tell it the owner of each name.
 //!
 //! The rules are in the same topic as the route, so this crate also has the only reader of that topic, and the only lease of a gateway.
 #![expect(missing_docs, reason = "only the crates of this workspace use it")]
 
-mod accesses;
 mod applications;
-mod coordinators;
-mod cut_over;
-mod ends;
-mod era;
-mod eras;
-mod fail_over;
-mod gate;
-mod groups;
-mod handover;
-mod identities;
-mod last_report;
-mod leaving;
-mod loss;
-mod movement;
+mod cluster;
+mod command;
+mod gateway;
 pub mod mutant;
-mod participant;
-mod party;
-mod passwords;
-mod permissions;
-mod placement;
-pub mod producer_ids;
-mod report;
-mod route;
-mod settings;
-mod settlement;
-mod site;
-mod split;
-mod standby;
-mod stayed;
-mod store;
-mod successors;
-mod supply;
-mod survey;
+mod records;
 mod test_hooks;
 mod timings;
-mod transactors;
-mod usage;
-mod versions;
-mod waves;
 
-pub use accesses::Operation;
 pub use applications::Client;
 pub use applications::streams_group;
-pub use coordinators::KeyType;
-pub use cut_over::{CutOver, Findings, Wish};
-pub use ends::Ends;
-pub use era::{Era, Settled};
-pub use eras::Eras;
-pub use fail_over::{Assurances, FailOver, FailedOver, Losses};
-pub use gate::{Effect, Gate, Pass, only_while};
-pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
-pub use handover::{Handover, Identity, Leader, Member, NextSequence, Transactor};
-pub use movement::{Choice, Movement};
-pub use participant::{Applied, ApplyRules, Holds, Login, Participant, Presence, Troubles};
-pub use report::Peer;
-pub use route::{Route, Stage, Summary};
-pub use settings::Settings;
-pub use site::Site;
-pub use split::Split;
-pub use stayed::Stayed;
-pub use store::Entry;
-pub use supply::Supply;
-pub use survey::Scope;
+pub use cluster::coordinators::KeyType;
+pub use cluster::link::ClusterLink;
+pub use cluster::store::Entry;
+pub use cluster::versions::Shortcoming;
+pub use command::cut_over::{CutOver, Findings, WaveRequest};
+pub use command::fail_over::{Assurances, FailOver, FailedOver, Losses};
+pub use command::mirrors::respect_waves;
+pub use command::movement::{Choice, Movement};
+pub use command::survey::Scope;
+pub use command::waves::{Application, Wave, Waves};
+pub use gateway::directory::Directory;
+pub use gateway::ends::Ends;
+pub use gateway::era::{Era, Settled};
+pub use gateway::eras::Eras;
+pub use gateway::gate::{Effect, Gate, Pass, Subject, only_while};
+pub use gateway::groups::{Instruction, MovedGroup, REJOINED_WITHIN, Resuming};
+pub use gateway::participant::{Applied, ApplyRules, Holds, Login, Participant, Presence, TaskErrors};
+pub use gateway::producer_ids;
+pub use gateway::stayed::Stayed;
+pub use gateway::transactors::PRODUCER_FENCED;
+pub use records::accesses::Operation;
+pub use records::handover::{Handover, Identity, Leader, Member, NextSequence, Transactor};
+pub use records::report::{Aliases, Peer};
+pub use records::route::{Route, Stage, Summary};
+pub use records::settings::Settings;
+pub use records::usage::{Membership, Resource, Usage};
 pub use test_hooks::pause_point;
 pub use timings::timings;
-pub use transactors::PRODUCER_FENCED;
-pub use usage::{Membership, Resource, Usage};
-pub use versions::Shortcoming;
-pub use waves::{Application, Wave, Waves};
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)

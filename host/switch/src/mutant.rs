@@ -29,10 +29,10 @@ pub enum Mutant {
     DroppedWrites,
     /// An application outside of a wave can write to its topics during the hold.
     UnheldStranger,
-    /// Applications can write to the topics of the other cluster.
+    /// A write goes to the cluster that its client has chosen.
     IgnoredOwner,
-    /// A reader of a copy gets the error of an offset that the copy has not reached.
-    OutrunCopy,
+    /// A handover leaves out the producers whose ids are younger than the era of their topic.
+    ForgottenYoungProducer,
 }
 
 impl Mutant {
@@ -48,7 +48,7 @@ impl Mutant {
         Self::DroppedWrites,
         Self::UnheldStranger,
         Self::IgnoredOwner,
-        Self::OutrunCopy,
+        Self::ForgottenYoungProducer,
     ];
 
     /// Gives the current thread this fault.

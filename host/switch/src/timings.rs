@@ -31,6 +31,8 @@ pub struct Timings {
     pub preparing_max: Duration,
     /// The interval between two looks at the topics of the former cluster.
     pub listing_interval: Duration,
+    /// The interval at which the commits of each cluster are saved at the other one, between waves.
+    pub saving_interval: Duration,
 }
 
 const USUAL: Timings = Timings {
@@ -45,6 +47,7 @@ const USUAL: Timings = Timings {
     lease_wait_max: Duration::from_secs(10),
     preparing_max: Duration::from_secs(180),
     listing_interval: Duration::from_secs(30),
+    saving_interval: Duration::from_secs(10),
 };
 
 /// For tests without elections.

@@ -291,12 +291,6 @@ impl World {
         match signal {
             Signal::Kill => self.end(id, Exit::Killed),
             Signal::Stop => self.processes[id].stop(),
-            // No wave moves without it.
-            Signal::Suspend
-                if self.scenario.has_waves && self.processes[id].command.action == Action::Mirror =>
-            {
-                self.signal(id, Signal::LongPause)
-            }
             Signal::Suspend => self.processes[id].is_paused = true,
             Signal::CutOff(side) => {
                 let until = now() + pick(&mut self.random, &[2_000, 12_000, 40_000]);

@@ -60,7 +60,7 @@ pub(crate) struct Live {
     /// The clients of each wave at the new cluster, in their order.
     ahead: Vec<Vec<Role>>,
     has_route_moved: bool,
-    has_stranger_written: bool,
+
     /// The time at which the operator has begun to move the present waves.
     pub(crate) step_begun: Ms,
     /// The beginning of the last hold, and of its last stage `holding`.

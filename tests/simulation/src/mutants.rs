@@ -49,9 +49,9 @@ impl Mutant {
             Self::Gateway(OfGateway::AlwaysDrained | OfGateway::SealedFallBack) => {
                 runner::given_seeds(LIVE_FROM, LIVE_SEEDS)
             }
-            Self::Gateway(OfGateway::UnheldStranger | OfGateway::IgnoredOwner | OfGateway::OutrunCopy) => {
-                runner::given_seeds(WAVES_FROM, SEARCHED)
-            }
+            Self::Gateway(
+                OfGateway::UnheldStranger | OfGateway::IgnoredOwner | OfGateway::ForgottenYoungProducer,
+            ) => runner::given_seeds(WAVES_FROM, SEARCHED),
             Self::Gateway(_) => runner::given_seeds(LIVE_FROM, SEARCHED),
         };
         let name = self.name();
@@ -87,10 +87,10 @@ impl Mutant {
                 }
                 OfGateway::SealedFallBack => &[Violation::StaleSeal],
                 OfGateway::EndlessHold => &[Violation::LongHold],
-                OfGateway::IgnoredSequences | OfGateway::DroppedWrites => &[Violation::WrongRecords],
-                OfGateway::OvertakingBatch | OfGateway::UnmappedProducer | OfGateway::OutrunCopy => {
-                    &[Violation::ClientError]
-                }
+                OfGateway::IgnoredSequences
+                | OfGateway::ForgottenYoungProducer
+                | OfGateway::DroppedWrites => &[Violation::WrongRecords],
+                OfGateway::OvertakingBatch | OfGateway::UnmappedProducer => &[Violation::ClientError],
                 OfGateway::ConfusedMembers => &[Violation::WrongHandover],
             },
             Self::Command(mutant) => match mutant {
@@ -121,9 +121,9 @@ impl Mutant {
             Self::Gateway(OfGateway::UnheldStranger | OfGateway::IgnoredOwner) => {
                 scenario.weather == Weather::Fair && !scenario.fences
             }
-            Self::Gateway(OfGateway::AlwaysDrained | OfGateway::OvertakingBatch | OfGateway::OutrunCopy) => {
-                scenario.weather == Weather::Lagging
-            }
+            Self::Gateway(
+                OfGateway::AlwaysDrained | OfGateway::OvertakingBatch | OfGateway::ForgottenYoungProducer,
+            ) => scenario.weather == Weather::Lagging,
             Self::Gateway(_) => true,
         }
     }

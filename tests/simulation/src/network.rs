@@ -101,7 +101,7 @@ impl World {
                 return connection.close();
             }
             let is_slow = matches!(fault, Some(Fault::SlowWrite { until, .. }) if now() < *until)
-                && call.role.is_none_or(|role| self.belongs(role, connection.side));
+                && call.role.is_none_or(|role| self.belongs(role, role.topic(), connection.side));
             let cluster = &mut self.clusters[connection.side];
             cluster.refuses_writes =
                 matches!(fault, Some(Fault::RefusedWrite | Fault::SlowWrite { is_refused: true, .. }));

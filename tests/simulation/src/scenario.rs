@@ -124,7 +124,7 @@ impl Scenario {
         Self {
             weather,
             is_live,
-            has_mirror: seed >= MIRRORED_FROM,
+            has_mirror: seed >= MIRRORED_FROM && (seed < WAVES_FROM || seed.is_multiple_of(2)),
             has_waves: seed >= WAVES_FROM,
             setups: Both(setups),
             fences: has_authorizer && !random.one_in(3),

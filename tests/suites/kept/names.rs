@@ -6,8 +6,13 @@ use std::collections::BTreeSet;
 use verbatim_tests::{tools, workspace};
 
 /// The beginnings of kept lines whose type has another name today. Programs do not see the names of types.
-const RENAMED: [(&str, &str); 3] =
-    [("Beside:", "CandidateStatus"), ("Why:", "Explanation"), ("json!: note", "Note")];
+const RENAMED: [(&str, &str); 5] = [
+    ("Beside:", "CandidateStatus"),
+    ("Why:", "Explanation"),
+    ("json!: note", "Note"),
+    ("Cohort:", "MovedSet"),
+    ("Party:", "MovingSet"),
+];
 
 #[test]
 fn the_json_keys_and_state_names_of_every_release_remain() -> anyhow::Result<()> {

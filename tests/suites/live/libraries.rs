@@ -3,39 +3,96 @@
 mod connect;
 mod routing;
 
-use self::connect::Connect;
-use crate::gateway_faults::application::Application;
-use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use verbatim_protocol::messages::{GroupId, OffsetFetchRequest};
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::Plain;
+use verbatim_tests::tools::Tool;
 use verbatim_tests::{BesideLog as _, announce, bench, soak, tools, wait_for};
+
+use self::connect::Connect;
+use crate::gateway::wire::Wire;
+use crate::gateway_faults::application::Application;
 
 /// The programs of `tools/defaults`.
 const LIBRARIES: [&str; 7] =
     ["sarama", "kafka-go", "kafkajs", "kafka-python-2.0", "kafka-python", "aiokafka", "java-2.4"];
 pub(super) const PARTITIONS: i32 = 4;
 
-#[test]
-fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
+/// Returns the clusters with their topics, and the programs of the libraries and of Connect.
+fn prepare() -> anyhow::Result<Option<(Plain, Vec<Tool>, Tool)>> {
     let found = LIBRARIES.map(|name| tools::find(&format!("defaults-{name}")));
     let Some(programs) = found.into_iter().collect::<anyhow::Result<Option<Vec<_>>>>()? else {
-        return Ok(());
+        return Ok(None);
     };
-    let Some(worker) = tools::find("connect-worker")? else { return Ok(()) };
-    let Some(mut site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(()) };
+    let Some(worker) = tools::find("connect-worker")? else { return Ok(None) };
+    let Some(site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(None) };
     let broker = bench::client(site.active())?;
     for topic in LIBRARIES.into_iter().chain([connect::TOPIC]) {
         broker.create_topic(topic, PARTITIONS, &[])?;
     }
     // Its records have an old timestamp.
     broker.create_topic(routing::TOPIC, PARTITIONS, &[("retention.ms", "-1")])?;
+    Ok(Some((site, programs, worker)))
+}
+
+fn start(site: &Plain, programs: &[Tool]) -> anyhow::Result<Vec<Application>> {
     let started = LIBRARIES.iter().zip(programs).map(|(name, tool)| {
         Application::start(name, Command::new(tool.program()).args([&site.gateway.bootstrap(), *name]))
     });
-    let all = started.collect::<anyhow::Result<Vec<_>>>()?;
+    started.collect()
+}
+
+/// Allows KafkaJS to join its group again, as it does after any change of leader.
+fn announce_waves(all: &[Application]) -> anyhow::Result<()> {
+    all.iter().filter(|one| one.name == "kafkajs").try_for_each(|one| one.send(0, "waves"))
+}
+
+/// Returns the option that names the topics or the groups of all libraries.
+fn wave(kind: &str) -> String {
+    format!("--wave {}", LIBRARIES.map(|name| format!("{kind}:{name}")).join(","))
+}
+
+#[test]
+#[ignore = "long: waits for a session at each restart"]
+fn all_libraries_restart_between_waves() -> anyhow::Result<()> {
+    let Some((site, programs, worker)) = prepare()? else { return Ok(()) };
+    let (mut connect, mut read) = (Connect::start(&worker, &site)?, [0; LIBRARIES.len()]);
+    let topics = format!("{},topic:{}", wave("topic"), connect::TOPIC);
+    let groups = format!("{},{}", wave("group"), connect::GROUPS);
+    for options in [&topics, &groups, &format!("--back {topics}"), ""] {
+        let all = start(&site, &programs)?;
+        announce_waves(&all)?;
+        all.iter().try_for_each(wait_for_progress).with_context(|| format!("before `{options}`"))?;
+        connect.feed_during(|| site.move_wave(options))?;
+        all.iter().try_for_each(wait_for_progress).with_context(|| format!("after `{options}`"))?;
+        all.iter().try_for_each(|one| one.send(0, "stop"))?;
+        for (one, read) in all.iter().zip(&mut read) {
+            check(one).beside(one.name, || one.log())?;
+            *read += i64::try_from(lines(one, "read")?.len())?;
+            wait_for("last commit", PATIENCE, || Ok((committed(&site, one.name)? == *read).then_some(())))
+                .context(one.name)?;
+        }
+        drop(all);
+        connect = connect.restart(&worker, &site)?;
+    }
+    connect.check()
+}
+
+fn committed(site: &Plain, group: &'static str) -> anyhow::Result<i64> {
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(group.into())).with_topics(None);
+    let found = Wire::connect(site.gateway.broker(1)?)?.call(5, &request)?;
+    Ok(found.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.committed_offset).sum())
+}
+
+#[test]
+fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
+    let Some((mut site, programs, worker)) = prepare()? else { return Ok(()) };
+    let all = start(&site, &programs)?;
     let connect = Connect::start(&worker, &site)?;
     all.iter().try_for_each(wait_for_progress).context("before the first switch")?;
     for number in 1..=if soak() { 8 } else { 2 } {
@@ -45,6 +102,11 @@ fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
         all.iter().try_for_each(wait_for_progress).with_context(|| format!("after switch {number}"))?;
         routing::any_broker_serves_any_request(&site, PARTITIONS)?;
         routing::a_large_fetch_has_no_epochs(&site)?;
+    }
+    announce_waves(&all)?;
+    for options in [&wave("topic"), "--back"] {
+        connect.feed_during(|| site.move_wave(options))?;
+        all.iter().try_for_each(wait_for_progress).with_context(|| format!("after `{options}`"))?;
     }
     all.iter().try_for_each(|one| one.send(0, "stop"))?;
     connect.check()?;

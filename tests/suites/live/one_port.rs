@@ -2,17 +2,12 @@
 
 mod secrets;
 
-use self::secrets::USERS;
-use super::ledger;
-use super::round_trips::UNREPLICATED;
-use super::runbooks::replacements;
-use super::tls::{Authority, DOMAIN};
-use crate::runbooks::page::{Page, run_shell};
-use anyhow::{Context as _, ensure};
-use serde_json::Value;
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
 use verbatim_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -20,10 +15,17 @@ use verbatim_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName}
 use verbatim_tests::client::Client;
 use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::kafka::STEADY;
-use verbatim_tests::migration::PATIENCE;
-use verbatim_tests::migration::live::{Family, Fleet, INPUT, Pace, Site};
+use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Pace, Site};
+use verbatim_tests::migration::{Migrating, Mode, PATIENCE};
 use verbatim_tests::run::{Killed, Output};
-use verbatim_tests::{programs, responses, tools, wait_for};
+use verbatim_tests::{programs, responses, soak, tools, wait_for};
+
+use self::secrets::USERS;
+use super::ledger;
+use super::round_trips::UNREPLICATED;
+use super::runbooks::replacements;
+use super::tls::{Authority, DOMAIN};
+use crate::runbooks::page::{Page, run_shell};
 
 const ROLES: [(Family, &str); 3] = [
     (Family::Java, "produce transact eager consumer"),
@@ -69,6 +71,7 @@ fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
         ensure!(assignments(fleet) == before, "a group has rebalanced");
         unknown_names_are_logged(site, &authority, port)?;
         each_page_has_all_clients(site, fleet)?;
+        move_waves(site, fleet)?;
         switch(site, fleet)?;
         let forbidden = list(site, &authority, "bootstrap", (USERS[1], "secret"), "-m 60 -t forbidden")?;
         ensure!(forbidden.stdout.contains("Topic authorization failed"), "{forbidden}");
@@ -125,6 +128,24 @@ fn each_page_has_all_clients(site: &Site, fleet: &Fleet) -> anyhow::Result<()> {
             let head = run_shell(&format!("curl -skI --noproxy '*' {way} https://{address}/{path}"))?;
             ensure!(head.stdout.starts_with(&format!("HTTP/1.1 {status}")), "{head}");
         }
+    }
+    Ok(())
+}
+
+/// Separates the readers' groups from their topic, and brings them back. The long form also moves the topic and the transactions.
+fn move_waves(site: &mut Site, fleet: &mut Fleet) -> anyhow::Result<()> {
+    let readers = fleet
+        .applications
+        .keys()
+        .filter(|name| ["eager", "consumer", "cooperative"].iter().any(|role| name.ends_with(role)));
+    let groups = format!("--wave {}", Vec::from_iter(readers.map(|name| format!("group:{name}"))).join(","));
+    let further = [format!("--wave {}", USERS[..2].join(",")), format!("--back {groups}")]
+        .into_iter()
+        .filter(|_| soak());
+    for options in [groups].into_iter().chain(further).chain(["--back --wave 1".to_owned()]) {
+        let command = site.clusters.command(Mode::Direct, &format!("{EVERYTHING} --live --yes {options}"))?;
+        site.count_switch(&Migrating::start(command)?.end(0)?)?;
+        fleet.wait_for_progress().with_context(|| format!("after `{options}`"))?;
     }
     Ok(())
 }

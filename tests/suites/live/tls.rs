@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use verbatim_tests::workspace;
 
 /// Replaces `kafka.example`. No name in it is ever looked up outside of the test.
-pub(super) const DOMAIN: &str = "kafka.test";
-const HOSTS: &str = "bootstrap alias b1 b2 b3 b4 b9";
+pub(crate) const DOMAIN: &str = "kafka.test";
+const HOSTS: &str = "bootstrap alias b1 b2 b3 b4 b9 b1000001 b1000002 b1000004";
 
-pub(super) struct Authority {
+pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
 }
 
 impl Authority {
     /// Writes `gateways-ca.pem`, `hosts`, and the first `tls.crt` and `tls.key`.
-    pub(super) fn create(folder: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn create(folder: &Path) -> anyhow::Result<Self> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "gateways");
@@ -47,7 +47,7 @@ impl Authority {
     }
 
     /// Returns the variables with which clients resolve the names, and trust the certificate.
-    pub(super) fn variables(&self) -> Vec<(&'static str, PathBuf)> {
+    pub(crate) fn variables(&self) -> Vec<(&'static str, PathBuf)> {
         vec![
             ("LD_PRELOAD", workspace().join("target/tools/haproxy/libraries/libnss_wrapper.so")),
             ("NSS_WRAPPER_HOSTS", self.folder.join("hosts")),

@@ -1,14 +1,16 @@
 //! Today's gateway continues with the records that a real migration has left in both clusters between two waves.
 
-use super::call_as;
-use crate::gateway::wire::{Wire, name};
-use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_protocol::messages::{AddPartitionsToTxnRequest, FetchRequest, TransactionalId};
+use verbatim_protocol::messages::{
+    AddPartitionsToTxnRequest, CreateTopicsRequest, FetchRequest, MetadataRequest, TransactionalId,
+};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::Plain;
@@ -16,18 +18,32 @@ use verbatim_tests::run::Output;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, bench, wait_for, workspace};
 
+use super::call_as;
+use crate::gateway::wire::{Wire, name};
+
+const LATEST_FORMAT: u8 = 2;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+const INVALID_FETCH_SESSION_EPOCH: i16 = 71;
 /// The applications with their topics. `clerk` has moved, `post` has moved and returned, and `shop` has stayed.
 const WRITERS: [(&str, &str); 4] =
     [("clerk", "notes"), ("clerk", "later"), ("post", "letters"), ("shop", "orders")];
 
 #[test]
 fn the_records_of_earlier_waves_are_understood() -> anyhow::Result<()> {
+    continue_with(1, epochs_exceed_all_that_clients_know)
+}
+
+#[test]
+fn the_records_of_owners_are_understood() -> anyhow::Result<()> {
+    continue_with(LATEST_FORMAT, |_| Ok(()))
+}
+
+fn continue_with(format: u8, check: fn(&Plain) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let (Some(kcat), Some(mut site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
         return Ok(());
     };
     site.gateway.stop()?;
-    for (cluster, file) in site.clusters.iter().zip(files()) {
+    for (cluster, file) in site.clusters.iter().zip(files(format)) {
         let client = bench::client(cluster)?;
         WRITERS.iter().try_for_each(|(_, topic)| bench::create_topic(&client, topic, 1))?;
         kcat.succeed_with(
@@ -35,20 +51,20 @@ fn the_records_of_earlier_waves_are_understood() -> anyhow::Result<()> {
             &fs::read(file)?,
         )?;
     }
+    // The records have the report of a running gateway, which counts as killed after its lease.
     site.gateway.start_again()?;
     let checked = WRITERS.into_iter().try_for_each(|(writer, topic)| {
-        write(&site, &kcat, (if writer == "clerk" { "shop" } else { "clerk" }, topic))?
-            .success()
-            .err()
-            .context(topic)?;
-        write(&site, &kcat, (writer, topic))?.success()?;
+        for client_id in ["shop", "clerk"] {
+            write(&site, &kcat, (client_id, topic))?.success()?;
+        }
         let [old, new] = site.clusters.each_ref().map(|cluster| bench::client(cluster)?.latest((topic, 0)));
-        ensure!((old?.0, new?.0) == if writer == "clerk" { (0, 1) } else { (1, 0) }, topic);
+        ensure!((old?.0, new?.0) == if writer == "clerk" { (0, 2) } else { (2, 0) }, topic);
         Ok(())
     });
     let checked = checked
         .and_then(|()| no_marker_reaches_a_copy(&site))
-        .and_then(|()| a_session_stays_refused(&site, &kcat));
+        .and_then(|()| no_fetch_reaches_a_placeholder(&site, &kcat))
+        .and_then(|()| check(&site));
     checked.beside("the gateway", || site.gateway.log())
 }
 
@@ -63,19 +79,31 @@ fn no_marker_reaches_a_copy(site: &Plain) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks a fetch that names no topic, because its session has it.
-fn a_session_stays_refused(site: &Plain, kcat: &Tool) -> anyhow::Result<()> {
+fn no_fetch_reaches_a_placeholder(site: &Plain, kcat: &Tool) -> anyhow::Result<()> {
     let [old, _] = &site.clusters;
     kcat.succeed_with(&["-P", "-b", &old.bootstrap(), "-t", "notes"], b"outdated\n")?;
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default().with_topic(name("notes")).with_partitions(vec![partition]);
+    let fetch = |topics: &[&str]| {
+        let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+        let each = topics.iter().map(|topic| {
+            FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition.clone()])
+        });
+        FetchRequest::default().with_session_epoch(0).with_topics(each.collect())
+    };
     let mut wire = Wire::connect(site.gateway.broker(1)?)?;
-    let first = wire.call(11, &FetchRequest::default().with_session_epoch(0).with_topics(vec![topic]))?;
-    let second =
-        wire.call(11, &FetchRequest::default().with_session_id(first.session_id).with_session_epoch(1))?;
-    let partitions =
-        [&first, &second].into_iter().flat_map(|one| &one.responses).flat_map(|topic| &topic.partitions);
-    ensure!(partitions.map(|one| one.error_code).eq([NOT_LEADER_OR_FOLLOWER; 2]), "{first:?} {second:?}");
+    let mixed = wire.call(11, &fetch(&["orders", "notes"]))?;
+    let codes = mixed.responses.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+    ensure!(codes.eq([0, NOT_LEADER_OR_FOLLOWER]), "{mixed:?}");
+    let session = wire.call(11, &fetch(&["orders"]))?.session_id;
+    let added = wire.call(11, &fetch(&["notes"]).with_session_id(session).with_session_epoch(1))?;
+    ensure!(added.error_code == INVALID_FETCH_SESSION_EPOCH, "{added:?}");
+    Ok(())
+}
+
+/// Checks this for `post`, which has got the epochs of the third switch for all topics.
+fn epochs_exceed_all_that_clients_know(site: &Plain) -> anyhow::Result<()> {
+    let topics = call_as(&site.gateway, "post", 12, &MetadataRequest::default().with_topics(None))?.topics;
+    let lowest = topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_epoch).min();
+    ensure!(lowest >= Some(4 << 20), "{topics:?}");
     Ok(())
 }
 
@@ -94,9 +122,12 @@ fn manual_keep_waves() -> anyhow::Result<()> {
     for options in ["--wave clerk", "--wave post", "--back"] {
         site.migrate(&format!("{options} --yes"))?.end(0)?;
     }
+    let new =
+        CreatableTopic::default().with_name(name(later.1)).with_num_partitions(1).with_replication_factor(1);
+    call_as(&site.gateway, later.0, 7, &CreateTopicsRequest::default().with_topics(vec![new]))?;
     write(&site, &kcat, later)?.success()?;
     let machine = format!("\"{}:", fs::read_to_string("/proc/sys/kernel/hostname")?.trim());
-    site.clusters.iter().zip(files()).try_for_each(|(cluster, file)| {
+    site.clusters.iter().zip(files(LATEST_FORMAT)).try_for_each(|(cluster, file)| {
         let all = kcat.succeed(&["-C", "-e", "-b", &cluster.bootstrap(), "-t", GATEWAYS_TOPIC, "-K", " "])?;
         let kept = String::from_iter(all.split_inclusive('\n').filter(|line| line.starts_with("switch/")));
         Ok(fs::write(file, kept.replace(&machine, "\"gateway:"))?)
@@ -108,6 +139,6 @@ fn write(site: &Plain, kcat: &Tool, (client_id, topic): (&str, &str)) -> anyhow:
     kcat.output(&Vec::from_iter(line.split(' ')), b"record\n")
 }
 
-fn files() -> [PathBuf; 2] {
-    ["source", "target"].map(|side| workspace().join(format!("tests/kept/waves-1-{side}.txt")))
+fn files(format: u8) -> [PathBuf; 2] {
+    ["source", "target"].map(|side| workspace().join(format!("tests/kept/waves-{format}-{side}.txt")))
 }

@@ -1,23 +1,32 @@
-//! The same pipeline without logins, with all that the gateway must refuse or report between two waves.
+//! The same pipeline without logins, with a transaction that must wait, a deleted group and a lost cluster between two waves.
 
-use super::mirror::Mirror;
-use super::{call_as, each};
-use crate::gateway::wire::{Wire, greeting, name};
-use anyhow::{Context as _, ensure};
 use std::process::Command;
 use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
-use verbatim_protocol::messages::{
-    DeleteGroupsRequest, DeleteTopicsRequest, GroupId, JoinGroupRequest, MetadataRequest,
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use verbatim_protocol::messages::{
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_protocol::protocol::Request;
 use verbatim_tests::migration::live::{Pipeline, Plain};
 use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
 use verbatim_tests::run::Output;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, bench, programs, wait_for, workspace};
 
-const COORDINATOR_NOT_AVAILABLE: i16 = 15;
-const POLICY_VIOLATION: i16 = 44;
+use super::mirror::Mirror;
+use super::{call_as, each};
+use crate::gateway::wire::{Wire, name};
+use crate::runbooks::page::run_shell;
+
 const RECORD: &[u8] = b"{\"id\":\"a\"}\n";
 
 struct Test {
@@ -26,7 +35,7 @@ struct Test {
 }
 
 #[test]
-fn each_topic_is_writable_in_one_cluster() -> anyhow::Result<()> {
+fn each_name_has_one_owner() -> anyhow::Result<()> {
     let (Some(kcat), Some(_)) = (tools::find("kcat")?, tools::find("streams-count")?) else { return Ok(()) };
     let Some(site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(()) };
     let mut test = Test { site, kcat };
@@ -36,8 +45,8 @@ fn each_topic_is_writable_in_one_cluster() -> anyhow::Result<()> {
 impl Test {
     fn run(&self) -> anyhow::Result<()> {
         let (folder, Plain { gateway, clusters: [old, new], .. }) = (TempDir::new()?, &self.site);
-        let mut pipeline = Pipeline::start(old, &gateway.bootstrap(), false, folder.path())?;
-        for topic in ["notes", "letters", "reports"] {
+        let mut pipeline = Pipeline::start(old, &gateway.bootstrap(), &[], folder.path())?;
+        for topic in ["notes", "letters", "reports", "refunds"] {
             bench::client(old)?.create_topic(topic, 1, &[])?;
         }
         self.write("clerk", "notes", RECORD)?.success()?;
@@ -45,33 +54,49 @@ impl Test {
         pipeline.wait_for_progress()?;
         self.bad_choices_are_refused()?;
 
-        let mut mirror = Mirror::between(&self.site, ".* --exclude .*-repartition")?;
-        self.until_planned("--wave lake")?;
-        let first = self.migrate("--wave lake,clerk,application:monthly,topic:reports --yes", 0)?;
-        first.says(&["only while `verbatim mirror --direct` runs", "no gateway has seen monthly"])?;
-        first.says(&["readers can miss records"])?;
-        pipeline.wait_for_progress().with_context(|| mirror.log())?;
-        self.the_wrong_side_is_refused()?;
-        self.new_topics_stay_with_their_writers()?;
+        let time = self.write_transactions("reports")?;
+        self.commit("accounts", "letters", 0)?;
+        let first =
+            self.migrate("--wave lake,clerk,application:monthly,topic:reports,group:accounts --yes", 0)?;
+        first.says(&["create empty placeholders", "no gateway has seen monthly"])?;
+        pipeline.wait_for_progress()?;
+        self.writes_reach_their_owners()?;
+        let searched =
+            self.kcat.succeed(&["-Q", "-b", &gateway.bootstrap(), "-t", &format!("reports:0:{time}")])?;
+        ensure!(searched.trim().ends_with("offset 4"), searched);
+        let mirror = Mirror::between(&self.site, ".* --refresh-ms 2000")?;
+        self.delete_group("accounts")?;
+        self.a_transaction_waits_for_its_topic()?;
         self.rules_apply_on_both_sides()?;
+        self.the_mirror_follows_a_topic_that_is_created_again().with_context(|| mirror.log())?;
         self.migrate("--abort", 1)?.says(&["return them first"])?;
-
-        drop(mirror);
-        self.until_problem("no mirror copies")?;
-        ensure!(gateway.metric("verbatim_gateway_mirror_missing")? == 1);
-        mirror = Mirror::between(&self.site, ".* --exclude .*-repartition,born-new")?;
-        self.until_planned("")?;
+        ensure!(self.committed("accounts")?.is_empty() && !mirror.log().contains("born-new"), mirror.log());
+        self.commit("rewound", "letters", 2)?;
         self.migrate("--yes", 0).with_context(|| mirror.log())?.says(&["Stop the mirror"])?;
-        // The route returns with the last wave, and the first one reads copies again.
-        self.migrate("--back --wave 2 --yes", 0).with_context(|| mirror.log())?;
-        ensure!(gateway.metric("verbatim_gateway_moved_waves")? == 1);
-        self.migrate("--back --wave 2 --exclude limited-audit --yes", 1)?.says(&["needs limited-audit"])?;
+        self.commit("rewound", "letters", 1)?;
+        self.write("post", "born-late", RECORD)?.success()?;
+        // The route returns with the last wave.
+        self.migrate("--back --yes", 0).with_context(|| mirror.log())?;
+        ensure!(gateway.metric("verbatim_gateway_moved_waves")? == 2 && self.committed("rewound")? == [1]);
+        self.delete_topic("born-late")?;
+        self.commit("accounts", "letters", 2)?;
         pipeline.wait_for_progress().with_context(|| mirror.log())?;
         pipeline.compare(new, folder.path()).map(drop)
     }
 
     /// Kills it while it has the first wave, but not the route.
     fn lose_the_new_cluster(&mut self) -> anyhow::Result<()> {
+        wait_for("saved commit", PATIENCE, || {
+            let stored = self.kcat.succeed(&[
+                "-C",
+                "-e",
+                "-b",
+                &self.site.clusters[0].bootstrap(),
+                "-t",
+                GATEWAYS_TOPIC,
+            ])?;
+            Ok(stored.contains(r#"{"letters":{"0":2}}"#).then_some(()))
+        })?;
         let [old, new] = &mut self.site.clusters;
         let line = format!(
             "gateway --bootstrap-server {} --target {1} --fail-over-from {1}",
@@ -79,18 +104,30 @@ impl Test {
             new.bootstrap()
         );
         (1..=2).try_for_each(|id| new.kill(id))?;
+        // As if retention had passed the saved commit.
+        let purged = DeleteRecordsTopic::default()
+            .with_name(name("letters"))
+            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(3)]);
+        let request = DeleteRecordsRequest::default().with_timeout_ms(60_000).with_topics(vec![purged]);
+        for broker in old.bootstrap().split(',') {
+            Wire::connect(broker.parse()?)?.call(1, &request)?;
+        }
         self.write("post", "letters", RECORD)?.success()?;
-        // The old cluster's broker with the same id must not hide the outage from a moved application.
-        wait_for("report of the outage", PATIENCE, || {
-            let response = call_as(&self.site.gateway, "clerk", 3, &greeting("kgo", "v1.22.3"))?;
-            Ok((response.error_code == COORDINATOR_NOT_AVAILABLE).then_some(()))
-        })?;
+        let listed =
+            self.kcat.succeed(&["-L", "-m", "60", "-b", &self.site.gateway.bootstrap(), "-t", "notes"])?;
+        ensure!(listed.contains("partition 0, leader -1"), listed);
         let mut command = Command::new(programs::verbatim()?);
         command.args(line.split(' '));
         let ended = Migrating::start(command)?.end(0)?;
         let result = ended.last("failed-over")?;
         let lost = each(result, "/result/offsets").filter_map(|one| one.get("topic"));
-        ensure!(lost.eq(["reports"]) && each(result, "/result/missing_topics").eq(["born-new"]), "{result}");
+        ensure!(
+            lost.eq(["notes", "refunds", "reports"])
+                && each(result, "/result/missing_topics").eq(["born-new"]),
+            "{result}"
+        );
+        ensure!(each(result, "/result/outdated_groups").eq(["accounts", "limited-lake"]), "{result}");
+        ensure!(self.committed("accounts")? == [3] && self.records("born-new")[0].is_none());
         for client_id in ["clerk", "stranger"] {
             self.write(client_id, "notes", RECORD)?.success()?;
         }
@@ -103,21 +140,6 @@ impl Test {
             .migrate(&format!("--groups .* {options}"))?
             .end(code)
             .with_context(|| format!("with `{options}`"))
-    }
-
-    fn until_planned(&self, options: &str) -> anyhow::Result<()> {
-        let mut problems = Vec::new();
-        let planned = wait_for("plan", PATIENCE, || {
-            let ended =
-                self.site.migrate(&format!("--groups .* --dry-run {options}"))?.end_with_any(&[0, 1])?;
-            problems = Vec::from_iter(each(ended.last("migration-plan")?, "/problems").cloned());
-            Ok(problems.is_empty().then_some(()))
-        });
-        planned.with_context(|| format!("{problems:?}"))
-    }
-
-    fn until_problem(&self, part: &str) -> anyhow::Result<()> {
-        wait_for(part, PATIENCE, || Ok(self.site.gateway.get("/status.json")?.1.contains(part).then_some(())))
     }
 
     fn write(&self, client_id: &str, topic: &str, record: &[u8]) -> anyhow::Result<Output> {
@@ -143,13 +165,12 @@ impl Test {
 
     fn bad_choices_are_refused(&self) -> anyhow::Result<()> {
         for (wave, reason) in [
-            ("risk", "must move first, or in the same wave: check, count, lake, mail"),
+            ("topic:limited-answers", "tie this wave to application:risk,group:limited-risk"),
             ("lakr", "no gateway has seen the application lakr"),
             ("9", "the plan has no wave 9"),
-            ("4", "must move before wave 4"),
+            ("group:acounts", "--wave names the group acounts"),
             ("topic:reports --exclude reports", "this wave needs reports"),
             ("lake --exclude limited-audit", "this wave needs limited-audit"),
-            ("lake", "has no direct copy of limited-answers"),
         ] {
             self.migrate(&format!("--wave {wave} --yes"), 1)?.says(&[reason])?;
         }
@@ -157,39 +178,118 @@ impl Test {
         Ok(())
     }
 
-    fn the_wrong_side_is_refused(&self) -> anyhow::Result<()> {
-        let gateway = &self.site.gateway;
-        for (client_id, topic) in [("stranger", "notes"), ("clerk", "letters")] {
-            let refused = self.write(client_id, topic, RECORD)?;
-            ensure!(
-                refused.to_string().contains("Policy violation") && self.records(topic) == [Some(1); 2],
-                "{refused}"
-            );
-            self.until_problem(&format!("cannot write to the topic {topic}"))?;
+    /// Returns a time just before the third one.
+    fn write_transactions(&self, topic: &str) -> anyhow::Result<i64> {
+        let (address, mut time) = (self.site.clusters[0].bootstrap(), 0);
+        for count in 1..=3 {
+            time = verbatim_protocol::clock::now_ms() + 1;
+            self.kcat
+                .succeed_with(&["-P", "-b", &address, "-X", "transactional.id=early", "-t", topic], RECORD)?;
+            wait_for("marker", PATIENCE, || Ok((self.records(topic)[0] == Some(count)).then_some(())))?;
         }
-        self.write("monthly", "reports", RECORD)?.success()?;
-        ensure!(self.records("reports") == [Some(0), Some(1)]);
-        let deletion =
-            DeleteTopicsRequest::default().with_topic_names(vec![name("letters")]).with_timeout_ms(60_000);
-        let results = call_as(gateway, "clerk", 4, &deletion)?.responses;
-        ensure!(results.iter().map(|one| one.error_code).eq([POLICY_VIOLATION]), "{results:?}");
-        let join = JoinGroupRequest::default().with_group_id(GroupId("limited-lake".into()));
-        ensure!(Wire::connect(gateway.broker(1)?)?.call(4, &join).is_err());
-        self.until_problem("cannot use the group limited-lake")?;
-        let deletion = DeleteGroupsRequest::default().with_groups_names(vec![join.group_id]);
-        ensure!(Wire::connect(gateway.broker(1)?)?.call(1, &deletion).is_err());
-        ensure!(gateway.metric("verbatim_gateway_misplaced_requests_total")? >= 5);
+        Ok(time)
+    }
+
+    /// Repeats a request until the group's coordinator has accepted it.
+    fn at_coordinator<R: Request>(
+        &self,
+        group: &str,
+        version: i16,
+        request: &R,
+        is_accepted: impl Fn(&R::Response) -> bool,
+    ) -> anyhow::Result<R::Response> {
+        wait_for(group, PATIENCE, || {
+            let found = call_as(
+                &self.site.gateway,
+                "tools",
+                3,
+                &FindCoordinatorRequest::default().with_key(group.to_owned().into()),
+            )?;
+            let Ok(address) = format!("{}:{}", found.host, found.port).parse() else { return Ok(None) };
+            Ok(Some(Wire::connect(address)?.call(version, request)?).filter(&is_accepted))
+        })
+    }
+
+    fn commit(&self, group: &'static str, topic: &str, offset: i64) -> anyhow::Result<()> {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let topic =
+            OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+        let request =
+            OffsetCommitRequest::default().with_group_id(GroupId(group.into())).with_topics(vec![topic]);
+        self.at_coordinator(group, 8, &request, |all| {
+            all.topics.iter().flat_map(|one| &one.partitions).all(|one| one.error_code == 0)
+        })
+        .map(drop)
+    }
+
+    fn committed(&self, group: &'static str) -> anyhow::Result<Vec<i64>> {
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(group.into())).with_topics(None);
+        let topics = self.at_coordinator(group, 7, &request, |response| response.error_code == 0)?.topics;
+        Ok(topics.iter().flat_map(|one| &one.partitions).map(|one| one.committed_offset).collect())
+    }
+
+    fn delete_group(&self, group: &'static str) -> anyhow::Result<()> {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(group.into())]);
+        self.at_coordinator(group, 2, &request, |all| all.results.iter().all(|one| one.error_code == 0))
+            .map(drop)
+    }
+
+    fn writes_reach_their_owners(&self) -> anyhow::Result<()> {
+        let new = CreatableTopic::default()
+            .with_name(name("born-new"))
+            .with_num_partitions(1)
+            .with_replication_factor(1);
+        call_as(&self.site.gateway, "clerk", 7, &CreateTopicsRequest::default().with_topics(vec![new]))?;
+        for (client_id, topic, records) in [
+            ("stranger", "notes", [1, 2]),
+            ("clerk", "letters", [2, 0]),
+            ("monthly", "reports", [3, 4]),
+            ("post", "born-new", [0, 1]),
+            ("post", "born-old", [1, 0]),
+        ] {
+            self.write(client_id, topic, RECORD)?.success()?;
+            wait_for(topic, PATIENCE, || Ok((self.records(topic) == records.map(Some)).then_some(())))?;
+        }
         Ok(())
     }
 
-    fn new_topics_stay_with_their_writers(&self) -> anyhow::Result<()> {
-        self.write("clerk", "born-new", RECORD)?.success()?;
-        self.write("post", "born-old", RECORD)?.success()?;
-        let timely = "born-new -X topic.metadata.propagation.max.ms=1000 -X message.timeout.ms=3000";
-        ensure!(self.write("post", timely, RECORD)?.success().is_err());
-        ensure!(self.write("clerk", &timely.replace("new", "old"), RECORD)?.success().is_err());
-        ensure!(self.records("born-new") == [None, Some(1)] && self.records("born-old")[0] == Some(1));
-        Ok(())
+    /// Waits until both clusters lack it.
+    fn delete_topic(&self, topic: &str) -> anyhow::Result<()> {
+        let request =
+            DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(60_000);
+        call_as(&self.site.gateway, "tools", 5, &request)?;
+        wait_for("deletion", PATIENCE, || Ok((self.records(topic) == [None; 2]).then_some(())))
+    }
+
+    fn the_mirror_follows_a_topic_that_is_created_again(&self) -> anyhow::Result<()> {
+        let await_records =
+            |count| wait_for("copy", PATIENCE, || Ok((self.records("born-old") == [count; 2]).then_some(())));
+        await_records(Some(1))?;
+        self.delete_topic("born-old")?;
+        self.write("post", "born-old", &RECORD.repeat(2))?.success()?;
+        await_records(Some(2))
+    }
+
+    /// Runs the command of the alert as it is printed.
+    fn a_transaction_waits_for_its_topic(&self) -> anyhow::Result<()> {
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                self.write(
+                    "monthly",
+                    "refunds -m 120 -X transactional.id=refund -X transaction.timeout.ms=120000",
+                    RECORD,
+                )
+            });
+            let command = wait_for("alert", PATIENCE, || {
+                let page = self.site.gateway.get("/status.json")?.1;
+                Ok(page.split('`').find(|part| part.starts_with("verbatim migrate")).map(str::to_owned))
+            })?;
+            ensure!(self.site.gateway.metric("verbatim_gateway_misplaced_requests_total")? > 0);
+            run_shell(&format!("{command} --yes"))?.success()?;
+            writer.join().ok().context("a panic")??.success()
+        })?;
+        wait_for("commit", PATIENCE, || Ok((self.records("refunds") == [Some(0), Some(1)]).then_some(())))?;
+        self.migrate("--back --yes", 1)?.says(&["tie this wave to application:monthly"]).map(drop)
     }
 
     fn rules_apply_on_both_sides(&self) -> anyhow::Result<()> {

@@ -1,36 +1,43 @@
-//! A pipeline moves wave by wave between secured clusters, through two gateways that restart in between.
+//! A pipeline moves in a random order between secured clusters, through two gateways on one port that restart in between.
 
-use super::mirror::Mirror;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use verbatim_sim::Random;
 use verbatim_tests::gateway::Timings;
 use verbatim_tests::kafka::STEADY;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::live::{APPLICATIONS, Pipeline, Site};
 use verbatim_tests::migration::{Migrating, Mode, PATIENCE};
-use verbatim_tests::{announce, soak, wait_for};
+use verbatim_tests::{announce, soak, tools, wait_for};
+
+use super::mirror::Mirror;
+use crate::live::tls::{Authority, DOMAIN};
 
 const SELECTION: &str = "--topics limited-.* --groups limited-.* --acls";
 
 #[test]
 fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
+    // It comes with the library that resolves the names.
+    let Some(_) = tools::find("haproxy")? else { return Ok(()) };
     let Some(site) = Site::start_timed(Timings::Short, if soak() { 3 } else { 1 }, STEADY, STEADY)? else {
         return Ok(());
     };
     site.run(|site| {
         let folder = site.clusters.folder().to_owned();
         add_logins(site)?;
-        let mut pipeline = Pipeline::start(&site.clusters.old.kafka, &site.bootstrap, true, &folder)?;
-        let mut mirror = start_mirror(site)?;
+        let tls = Authority::create(&folder)?.variables();
+        site.use_one_port(DOMAIN)?;
+        let mut pipeline = Pipeline::start(&site.clusters.old.kafka, &site.bootstrap, &tls, &folder)?;
         pipeline.wait_for_progress()?;
         the_plan_has_four_waves(site)?;
-        for (options, applications) in [
-            ("--wave 1", "lake"),
-            ("--wave 2", "count mail"),
-            ("--wave check,risk", "check risk"),
-            ("--back", "check risk"),
-        ] {
-            move_wave(site, &mut pipeline, options, applications).with_context(|| mirror.log())?;
+        let (mut random, mut waves) =
+            (Random::announced("waves"), vec!["lake", "count mail", "check risk", "shop"]);
+        let [first, second, third, last] = [(); 4].map(|()| waves.remove(random.index(waves.len())));
+        let named = |wave: &str| format!("--wave {}", wave.replace(' ', ","));
+        move_wave(site, &mut pipeline, &named(first), first)?;
+        let mirror = start_mirror(site)?;
+        for (options, applications) in [(named(second), second), (named(first) + " --back", first)] {
+            move_wave(site, &mut pipeline, &options, applications).with_context(|| mirror.log())?;
         }
         ensure!(!mirror.log().contains("diverged"), mirror.log());
         // Weeks may pass between two waves.
@@ -38,11 +45,9 @@ fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
         for gateway in &mut site.gateways {
             gateway.stop().and_then(|()| gateway.start_again())?;
         }
-        mirror = start_mirror(site)?;
-        for (options, applications) in [("--wave 3", "check risk"), ("", "shop")] {
-            move_wave(site, &mut pipeline, options, applications).with_context(|| mirror.log())?;
+        for (options, applications) in [(named(third), third), (named(first), first), (String::new(), last)] {
+            move_wave(site, &mut pipeline, &options, applications)?;
         }
-        drop(mirror);
         pipeline.wait_for_progress()?;
         let records = pipeline.compare(&site.clusters.new.kafka, &folder)?;
         announce(&format!("waves: all {records} records equal those of a run that has not moved"));
@@ -77,7 +82,7 @@ fn migrate(site: &Site, options: &str) -> anyhow::Result<Migrating> {
 fn the_plan_has_four_waves(site: &Site) -> anyhow::Result<()> {
     let (expected, mut last) =
         (json!([["lake"], ["count", "mail"], ["check", "risk"], ["shop"]]), Value::Null);
-    // The gateways store what they see with a delay, and the mirror has just started.
+    // The gateways store what they see with a delay.
     let planned = wait_for("plan", PATIENCE, || {
         last = migrate(site, "--wave 1 --dry-run")?.end_with_any(&[0, 1])?.last("migration-plan")?.clone();
         let waves = super::each(&last, "/live/waves").map(|wave| {
@@ -88,7 +93,7 @@ fn the_plan_has_four_waves(site: &Site) -> anyhow::Result<()> {
     });
     planned.with_context(|| format!("{last:#}"))?;
     ensure!(super::each(&last, "/live/waves").all(|wave| wave["pause_ms"].is_u64()), "{last:#}");
-    ensure!(super::each(&last, "/live/wave/copies").count() == 6, "{last:#}");
+    ensure!(last.to_string().contains("all clients must also reach"), "{last:#}");
     Ok(())
 }
 

@@ -12,7 +12,7 @@ pub use crowd::{Crowd, Size};
 pub use fleet::{Application, Fleet, Pace, Seen};
 pub use pipeline::{APPLICATIONS, Pipeline};
 pub use plain::Plain;
-pub use programs::Family;
+pub use programs::{Family, java};
 
 use super::{Clusters, Ended, Migrating, Mode, PATIENCE, REPLICATED};
 use crate::gateway::{Gateway, Timings, free_ports};
@@ -100,10 +100,8 @@ impl Site {
         write_logins(&clusters, has_tls)?;
         let front = free_ports()?;
         let start = || {
-            let mut command = gateway(&clusters)?;
-            command.args(["--advertise", &front.to_string(), "--target-logins", "new"]);
-            command.args(["--target", clusters.new.bootstrap(), "--target-command-config"]);
-            command.arg(clusters.new.properties(User::Admin));
+            let mut command = switching(&clusters, &plain_listener()?)?;
+            command.args(["--advertise", &front.to_string()]);
             Gateway::start_command(timings.of(command))
         };
         let gateways = [start()?, start()?];
@@ -119,9 +117,31 @@ impl Site {
         }))
     }
 
+    /// Restarts the gateways with the certificate in `tls.crt`, and with a name in this domain for each broker.
+    pub fn use_one_port(&mut self, domain: &str) -> anyhow::Result<()> {
+        let file = self.clusters.folder().join("listener.properties");
+        fs::write(
+            &file,
+            fs::read_to_string(&file)? + "ssl.certificate.location=tls.crt\nssl.key.location=tls.key\n",
+        )?;
+        self.bootstrap = self.bootstrap.replace("127.0.0.1", &format!("bootstrap.{domain}"));
+        for gateway in &mut self.gateways {
+            let mut command = switching(&self.clusters, &format!("SASL_SSL://{}", gateway.address()))?;
+            command.args([
+                "--advertise",
+                &self.bootstrap,
+                "--advertise-brokers",
+                &format!("b{{id}}.{domain}"),
+            ]);
+            gateway.stop()?;
+            *gateway = Gateway::start_command(self.timings.of(command))?;
+        }
+        Ok(())
+    }
+
     /// Starts a further gateway that knows only the old cluster.
     pub fn gateway_without_target(&self) -> anyhow::Result<Gateway> {
-        Gateway::start_command(self.timings.of(gateway(&self.clusters)?))
+        Gateway::start_command(self.timings.of(gateway(&self.clusters, &plain_listener()?)?))
     }
 
     /// Returns the file with which the gateways log in at the new cluster for the applications.
@@ -239,10 +259,20 @@ fn write_logins(clusters: &Clusters, has_tls: bool) -> anyhow::Result<()> {
     Ok(fs::write(folder.join("listener.properties"), listener)?)
 }
 
-fn gateway(clusters: &Clusters) -> anyhow::Result<Command> {
+fn plain_listener() -> anyhow::Result<String> {
+    Ok(format!("SASL_PLAINTEXT://{}", free_ports()?))
+}
+
+fn switching(clusters: &Clusters, listener: &str) -> anyhow::Result<Command> {
+    let mut command = gateway(clusters, listener)?;
+    command.args(["--target", clusters.new.bootstrap(), "--target-logins", "new", "--target-command-config"]);
+    command.arg(clusters.new.properties(User::Admin));
+    Ok(command)
+}
+
+fn gateway(clusters: &Clusters, listener: &str) -> anyhow::Result<Command> {
     let line = format!(
-        "gateway --listen SASL_PLAINTEXT://{} --listener-config listener.properties --logins old --metrics-listen 127.0.0.1:0",
-        free_ports()?
+        "gateway --listen {listener}  --listener-config listener.properties --logins old --metrics-listen 127.0.0.1:0"
     );
     let mut command = clusters.old.verbatim(User::Admin, &line)?;
     command.current_dir(clusters.folder());

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 
 /// The bootstrap port, and one for each broker id.
-const PORTS: u16 = 5;
+const PORTS: u16 = 9;
 
 /// The running balancer.
 pub struct Balancer {

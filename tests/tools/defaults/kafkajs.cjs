@@ -7,7 +7,8 @@ const [bootstrap, topic] = process.argv.slice(2)
 const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING })
 const fail = error => console.log('error', String(error).replaceAll('\n', ' '))
 let isStopped = false
-process.stdin.on('data', () => (isStopped = true))
+let mayRejoin = false
+process.stdin.on('data', line => (line.includes('waves') ? (mayRejoin = true) : (isStopped = true)))
 
 async function write() {
   const producer = kafka.producer()
@@ -23,7 +24,7 @@ async function write() {
 async function read() {
   const consumer = kafka.consumer({ groupId: topic })
   let joins = 0
-  consumer.on(consumer.events.GROUP_JOIN, () => joins++ > 0 && fail('it has joined its group again'))
+  consumer.on(consumer.events.GROUP_JOIN, () => joins++ > 0 && !mayRejoin && fail('it has joined its group again'))
   consumer.on(consumer.events.CRASH, event => fail(event.payload.error))
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })

@@ -67,7 +67,9 @@ public final class Pipeline {
         Properties all = new Properties();
         all.put("bootstrap.servers", bootstrap);
         if (hasLogins) {
-            all.put("security.protocol", "SASL_PLAINTEXT");
+            all.put("security.protocol", "SASL_SSL");
+            all.put("ssl.truststore.type", "PEM");
+            all.put("ssl.truststore.location", System.getenv("LIVE_AUTHORITY"));
             all.put("sasl.mechanism", "PLAIN");
             all.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required username=" + name + " password=secret;");
         } else {

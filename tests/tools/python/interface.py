@@ -20,7 +20,7 @@ MEMBER = re.compile(
 # Files whose types are only stored, logged, or sent between processes. Kept data guards those.
 STORED = re.compile(
     r"broker/src/(?!metrics|dry_run)|/direct/|/membership/|/net/|/wire/|verify/(state|aborted|redaction)|/control(/mod)?\.rs"
-    r"|switch/src/handover|migration/machine/"
+    r"|switch/src/records/handover|migration/machine/"
 )
 WORD = r'"([A-Za-z][-\w]*(?: \w+){0,2})"'
 # States without an enum, by a part of the path of their files. Those that occur there as strings are listed.

@@ -9,6 +9,7 @@ mod traces;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use traces::CachedPermit;
 use verbatim_client::cluster::{Cluster, ClusterConfig, Permit as _, TopicInfo};
 use verbatim_mirror::direct::Overtaken;
 use verbatim_mirror::fence;
@@ -20,12 +21,11 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
 use super::groups::Groups;
-use super::live;
 use super::report::{MovedTopic, Report};
 use super::roles::{self, AsFound, Home, Role, Roles};
-use super::{deletion, fencing, finish, host, leftovers};
+use super::{deletion, fencing, finish, host, leftovers, live};
+use crate::migration::security::additions_name;
 use crate::offsets::{Ends, ends};
-use traces::CachedPermit;
 
 /// The copies before anything was changed.
 struct Examined {
@@ -40,7 +40,7 @@ pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyh
     let mut roles = roles::find(config, clusters).await?;
     anyhow::ensure!(
         !roles.unselected.contains(GATEWAYS_TOPIC) || !live::gateways(config).has_waves_at_target().await?,
-        "applications have moved to {} in waves, and may read its copies; return them first, with --live --back --wave 1",
+        "applications have moved to {} in waves, and their groups have commits for its copies; return them first, with --live --back --wave 1",
         clusters.target.address()
     );
     let mut left_behind = leftovers::find(clusters, &roles).await?;
@@ -284,7 +284,7 @@ async fn remove_additions(
 ) -> anyhow::Result<()> {
     let target = &clusters.target;
     let additions =
-        target.with_address(target.copies.additions(&finish::name(config, clusters).await?).await)?;
+        target.with_address(target.copies.additions(&additions_name(config, clusters).await?).await)?;
     // Excluded topics may have been promoted, and need them.
     if config.mirror.exclude.is_empty() {
         let topics =

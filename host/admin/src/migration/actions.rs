@@ -25,6 +25,7 @@ use super::readiness::LastLook;
 use super::report::Stopped;
 use super::target::Target;
 use super::{Migration, deletion, fencing, finish, last_look, rehearsing};
+use crate::migration::security::additions_name;
 use crate::offsets::by_topic;
 
 /// The time limit for the writes in flight when the mirror stops. A pause of the process uses up only one step.
@@ -70,7 +71,7 @@ impl Actions<'_> {
             Some(host_plan) => Some(host_plan.start(target).await?),
             None => None,
         };
-        let name = finish::name(config, clusters).await?;
+        let name = additions_name(config, clusters).await?;
         target.with_address(plan.mandate.check().await)?;
         target.with_address(target.copies.record_additions(&name, plan.additions.clone()).await)?;
         if let Some(replaced) = &plan.replaced {

@@ -7,6 +7,7 @@ mod existing;
 mod logs;
 mod permissions;
 mod security;
+mod wave;
 mod way_back;
 
 use std::collections::BTreeSet;
@@ -75,6 +76,7 @@ async fn check_selection(config: &MigrationConfig, clusters: &Clusters, plan: &m
         check_topics(config, clusters, &roles, plan).await;
     }
     movement.inspect(|movement| part::describe(movement, plan));
+    or_problem(wave::check(config, clusters, plan).await, plan);
 }
 
 async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Roles, plan: &mut Plan) {
@@ -113,7 +115,10 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     check_mirror(config, roles, plan).await;
     let acls = security::check(config, clusters, roles, plan).await;
     or_problem(applications::check(config, clusters, roles, plan).await, plan);
-    permissions::compare(config, clusters, roles, &acls, plan).await;
+    if config.part.is_none() {
+        let topics = plan.names().into_iter().map(str::to_owned).collect();
+        permissions::compare(config, clusters, (roles, &topics), &acls, plan).await;
+    }
     or_problem(live::check_unswitched(config, roles, plan).await, plan);
     or_problem(live::check(config, plan).await, plan);
     or_problem(applications::check_positions(config, clusters, roles, plan).await, plan);

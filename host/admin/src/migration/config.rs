@@ -1,5 +1,6 @@
 //! The configuration of a migration.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -59,6 +60,8 @@ pub(super) struct Part {
     pub(super) movement: Movement,
     /// The mirror of the whole migration.
     pub(super) whole: MirrorConfig,
+    /// The groups that read the topics of the wave. None of their members may bypass the gateways.
+    pub(super) readers: BTreeSet<String>,
 }
 
 impl MigrationConfig {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use futures_util::future::OptionFuture;
+pub(super) use records::repeated;
 use tokio::time::{Instant, sleep_until};
 use verbatim_client::cluster::{Acl, Partition};
 use verbatim_mirror::direct::STATE_TOPIC;
@@ -27,7 +28,7 @@ use super::roles::{self, Role, Topic};
 use super::waves::{part, returned};
 use super::write_intervals::{QUIET_UNKNOWN, later};
 use super::{Migration, deletion, fencing, live, security, verification};
-pub(super) use records::repeated;
+use crate::migration::security::additions_name;
 
 /// A promotion by this run.
 pub(super) struct Promoted {
@@ -48,11 +49,6 @@ struct Moved<'a> {
     clusters: &'a Clusters,
     topics: Vec<&'a Topic>,
     promoted: Option<&'a Promoted>,
-}
-
-/// Returns the name under which the additions of this migration are recorded.
-pub(super) async fn name(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<String> {
-    Ok(format!("{:016x}", clusters.digest(&config.whole().topics).await?))
 }
 
 pub(super) async fn finish(
@@ -114,14 +110,14 @@ pub(super) async fn finish(
         early.join(", "), plan.target
     )));
     if let Some(cut_over) = &plan.cut_over {
-        returned::complete(config, &clusters.source, cut_over, &mut report).await;
+        returned::complete(config, cut_over, &mut report).await;
     }
     report
 }
 
 /// Forgets the additions of this migration. Exact copies have needed the state topic only for those.
 pub(super) async fn remove_state(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<()> {
-    let (target, name) = (&clusters.target, name(config, clusters).await?);
+    let (target, name) = (&clusters.target, additions_name(config, clusters).await?);
     let removed = async {
         target.with_address(target.copies.additions(&name).await)?;
         target.with_address(target.copies.forget_additions(&name).await)?;

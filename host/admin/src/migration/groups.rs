@@ -23,6 +23,7 @@ pub(super) struct Group {
     pub(super) has_members: bool,
     /// True if it has ever had members, or is a share group.
     pub(super) is_used: bool,
+    pub(super) is_share: bool,
     pub(super) offsets: Vec<GroupOffset>,
 }
 
@@ -73,7 +74,8 @@ pub(super) async fn read(
     let group = |(id, (offsets, has_members)): (&&str, (Vec<GroupOffset>, bool))| {
         let listed = listing.groups.get(*id)?;
         let (has_members, is_used) = (has_members || listed.has_members, !listed.protocol.is_empty());
-        Some(((*id).to_owned(), Group { coordinator: listed.node, has_members, is_used, offsets }))
+        let is_share = listed.protocol == SHARE;
+        Some(((*id).to_owned(), Group { coordinator: listed.node, has_members, is_used, is_share, offsets }))
     };
     Ok(by_node.values().flatten().zip(responses).filter_map(group).collect())
 }

@@ -16,7 +16,12 @@ use super::roles::Roles;
 
 pub(super) const UNFINISHED: &str = "the groups were still moving; repeat the command";
 
-pub(super) fn scope(config: &MigrationConfig, topics: BTreeSet<String>, readers: BTreeSet<String>) -> Scope {
+pub(super) fn scope(
+    config: &MigrationConfig,
+    topics: BTreeSet<String>,
+    mut readers: BTreeSet<String>,
+) -> Scope {
+    readers.extend(config.part.iter().flat_map(|part| part.readers.iter().cloned()));
     Scope {
         topics,
         readers,
@@ -136,9 +141,7 @@ pub(super) fn tasks(config: &MigrationConfig, Plan { source, target, .. }: &Plan
             "Keep {source} running for ten minutes: gateways look there for the batches that producers repeat."
         ),
     ];
-    tasks.extend(
-        config.part.as_ref().map(|_| "Stop the mirror: no application reads a copy any more.".to_owned()),
-    );
+    tasks.extend(config.part.as_ref().map(|_| "Stop the mirror, if one runs.".to_owned()));
     tasks
 }
 

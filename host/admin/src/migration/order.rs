@@ -35,7 +35,7 @@ pub struct ChosenWave {
     pub has_moved: bool,
     /// Their names.
     pub applications: Vec<String>,
-    /// The topics that applications read as copies afterwards, and that a mirror must keep current.
+    /// Always empty, because no application reads a copy.
     pub copies: Vec<String>,
 }
 
@@ -73,7 +73,7 @@ impl ChosenWave {
             is_last: movement.is_last(),
             has_moved: movement.is_done,
             applications: movement.applications.iter().cloned().collect(),
-            copies: movement.copies.iter().cloned().collect(),
+            copies: Vec::new(),
         }
     }
 }

@@ -77,6 +77,9 @@ pub struct Plan {
     pub(super) host_plan: Option<HostPlan>,
     #[serde(skip)]
     pub(super) additions: Additions,
+    /// The topics whose ACLs a wave copies, beside those of all selected groups.
+    #[serde(skip)]
+    pub(super) secured: Option<Vec<String>>,
     #[serde(skip)]
     pub(super) effort: Effort,
     /// The right to act on the direct copies as they were found.

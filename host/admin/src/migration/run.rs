@@ -79,6 +79,7 @@ pub(super) async fn run(migration: &Migration, mut plan: Plan) -> anyhow::Result
     loop {
         let may_go_on = || !migration.confirmed.is_cancelled() && !migration.stop.is_cancelled();
         let own = migration.following(&plan);
+        super::waves::security::copy(&own, &plan).await?;
         if own.config.part.is_some() && plan.topics.is_empty() {
             return readers::run(&own, &plan).await;
         }

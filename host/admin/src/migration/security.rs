@@ -67,3 +67,8 @@ pub(super) async fn copy(
     }
     target.with_address(target.copies.record_choices(due).await)
 }
+
+/// Returns the name under which the additions of this migration are recorded.
+pub(super) async fn additions_name(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<String> {
+    Ok(format!("{:016x}", clusters.digest(&config.whole().topics).await?))
+}

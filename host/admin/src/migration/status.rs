@@ -112,7 +112,7 @@ impl Status {
             Phase::CuttingOver => "The cut-over copies and verifies the rest".to_owned(),
             Phase::Promoting => because("The copies are being promoted"),
             Phase::Finishing if self.is_live => {
-                format!("The cut-over is complete: the moved clients use {}", self.target)
+                format!("The cut-over is complete: {} serves what has moved", self.target)
             }
             Phase::Finishing => {
                 format!("The cut-over is complete: start the applications at {}", self.target)

@@ -10,11 +10,11 @@ use verbatim_switch::Choice;
 pub enum WaveChoice {
     /// A wave of the plan, counted from 1. On the way back, all later ones return too.
     Number(usize),
-    /// These applications with the topics that they write, and these topics.
+    /// These applications with their groups and the topics that they write, and these topics and groups.
     Named(Vec<WaveMember>),
 }
 
-/// An application or a topic of a wave.
+/// An application, a topic or a group of a wave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaveMember {
@@ -24,6 +24,8 @@ pub enum WaveMember {
     Application(String),
     /// A topic, such as one that is written too rarely for the gateways to know its writer.
     Topic(String),
+    /// A consumer group.
+    Group(String),
 }
 
 impl WaveChoice {
@@ -32,14 +34,15 @@ impl WaveChoice {
             Self::Number(number) => return Choice::Number(*number),
             Self::Named(members) => members,
         };
-        let (mut applications, mut topics) = (BTreeSet::new(), BTreeSet::new());
+        let (mut applications, mut topics, mut groups) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for member in members {
             match member {
                 WaveMember::Seen(name) | WaveMember::Application(name) => applications.insert(name.clone()),
                 WaveMember::Topic(name) => topics.insert(name.clone()),
+                WaveMember::Group(name) => groups.insert(name.clone()),
             };
         }
-        Choice::Named { applications, topics }
+        Choice::Named { applications, topics, groups }
     }
 
     pub(super) fn expects_to_have_seen(&self, application: &str) -> bool {

@@ -4,3 +4,4 @@ pub(super) mod offsets;
 pub(super) mod part;
 pub(super) mod readers;
 pub(super) mod returned;
+pub(super) mod security;

@@ -87,7 +87,16 @@ fn describe(losses: &Losses, cluster: &str) -> Vec<String> {
         true => format!("{cluster} lacks the records of {lost} that clients or the mirror have seen."),
         false => format!("{cluster} lacks the records of at least {lost}. Not all gateways have reported, so more may be lost, also the last change of a rule."),
     });
+    let reused = losses.offsets.iter().filter(|one| one.is_reused()).map(|one| one.topic.clone()).collect();
     let lists = [
+        (
+            &reused,
+            "New records of these topics get offsets that lost ones have had; restart their readers, and reset any offsets that they store outside of Kafka",
+        ),
+        (
+            &losses.outdated_groups,
+            "These groups continue at the commits that were copied last, and may read records twice",
+        ),
         (
             &losses.missing_topics,
             "These topics have no copy, and are lost entirely; create them before the fail-over, or else restart their applications after you have",

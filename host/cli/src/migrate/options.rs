@@ -58,7 +58,7 @@ pub(super) struct MigrateOptions {
     /// Time for which these clients may wait before they continue at the source, up to 25000 [default: 8000]
     #[arg(long, requires = "live", value_name = "MS")]
     hold_ms: Option<Millis>,
-    /// Move only the wave with this number in the plan, or these applications; topic:NAME adds a topic; can be repeated; with --back, return this wave and all later ones; warning: readers can miss records between two waves [default: all that remain; with --back, the latest wave]
+    /// Move only the wave with this number in the plan, or these applications; topic:NAME and group:NAME add a topic or a group; can be repeated; with --back, return these names, or this number and all later ones [default: all that remain; with --back, the latest wave]
     #[arg(long, requires = "live", value_name = "N|NAME,..")]
     wave: Vec<String>,
     /// Deny writes at the source when the cut-over begins, by ACLs

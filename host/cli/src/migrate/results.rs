@@ -68,8 +68,9 @@ fn clients(live: &LivePlan) -> Vec<String> {
         lines.extend([
             String::new(),
             format!(
-                "{} at the gateways {}:",
+                "{}{} at the gateways {}:",
                 counted(live.clients.len() as u64, "client"),
+                if live.wave.is_some() { " of this wave's applications" } else { "" },
                 live.gateways.join(", ")
             ),
         ]);
@@ -83,8 +84,11 @@ fn clients(live: &LivePlan) -> Vec<String> {
     }
     lines.extend(list("Without a gateway", &live.bypassing));
     let observed = time(Duration::from_millis(live.observed_ms));
-    let scope =
-        if live.wave.is_none() { "; without --wave, the cut-over moves all waves at once" } else { "" };
+    let scope = if live.wave.is_none() {
+        "; without --wave, the cut-over moves all waves at once"
+    } else {
+        "; this is the suggested order before this command"
+    };
     lines.extend(list(
         &format!("Applications, readers first, as seen in the last {observed}{scope}"),
         &Vec::from_iter((1..).zip(&live.waves).flat_map(|(number, one)| wave(number, one))),
@@ -109,7 +113,7 @@ fn wave(
     let names = Vec::from_iter(applications.iter().map(|one| one.name.clone()));
     let mut line = format!("wave {number}{}: {}", if *has_moved { " (moved)" } else { "" }, members(&names));
     for (label, names) in [("topics", topics), ("groups", groups)] {
-        line.extend((!names.is_empty()).then(|| format!("; {label}: {}", first_of(names, names.len()))));
+        line.extend((!names.is_empty()).then(|| format!("; {label}: {}", members(names))));
     }
     line.extend(
         pause_ms.map(|ms| format!("; pause: about {:.1} s", Duration::from_millis(ms).as_secs_f64())),
@@ -118,11 +122,11 @@ fn wave(
     [line].into_iter().chain(shown.map(|tie| format!("tie in wave {number}: {tie}"))).collect()
 }
 
-fn members(applications: &[String]) -> String {
-    match applications.len() {
-        0 => "no known application".to_owned(),
-        1..=ROWS_MAX => applications.join(", "),
-        count => first_of(applications, count),
+fn members(names: &[String]) -> String {
+    match names.len() {
+        0 => "only topics or groups".to_owned(),
+        1..=ROWS_MAX => names.join(", "),
+        count => first_of(names, count),
     }
 }
 
@@ -225,7 +229,7 @@ fn notes(notes: &[String], left_behind: &[LeftBehind], target: &str) -> Vec<Stri
         ),
         (
             false,
-            "the source lacks their topics, so they may be the last ones; unless they belong to another source, keep them with `verbatim promote --allow-missing-records`, or delete them with --abort and their names in --topics (with kafka-topics.sh if the source uses a name again)",
+            "the source lacks their topics, so they may be the last ones; unless they belong to another source, keep them with `verbatim promote --allow-missing-records`, or delete them with --abort and their names in --topics (with kafka-topics.sh between two waves, or if the source uses a name again)",
         ),
     ] {
         let names = Vec::from_iter(
@@ -268,7 +272,7 @@ pub(super) fn report(report: &Report, had_moved: bool, output: Output) -> anyhow
             lines.extend(pause.iter().flat_map(|pause| {
                 fitted(
                     &match report.wave {
-                        Some(_) => format!("Its applications were paused for {pause}."),
+                        Some(_) => format!("Its clients were paused for {pause}."),
                         None => format!("Writes were possible {pause} after the last one at the source."),
                     },
                     0,

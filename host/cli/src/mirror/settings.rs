@@ -326,6 +326,7 @@ impl MirrorOptions {
         config.bytes_per_second = self.bytes_per_second.map(|bytes| bytes.0);
         config.groups = patterns(place, "groups", &self.groups)?;
         config.target_config = self.target_config(place)?;
+        verbatim_gateway::respect_waves(&mut config);
         config.replication_factor = self.replication_factor;
         if let Some(replicas) = self.replication_factor.filter(|replicas| *replicas < 1) {
             return Err(wrong(place, "replication-factor", &replicas.to_string(), "1 or more"));

@@ -21,6 +21,7 @@ pub(super) fn with_withheld(request: &Forwarded<'_>, frame: Bytes) -> Result<Byt
         };
     }
     adding! {
+        Fetch FetchRequest responses,
         Metadata MetadataRequest topics,
         CreateTopics CreateTopicsRequest topics,
         DeleteTopics DeleteTopicsRequest responses,

@@ -1,15 +1,17 @@
 //! The half of a connection that reads the client's requests.
 
 mod admission;
+mod claiming;
+mod coordinating;
 mod greeting;
-mod ownership;
+mod joining;
 mod routing;
 mod withholding;
 mod writes;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::sync::oneshot;
@@ -20,25 +22,21 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::fields::Shapes;
 use verbatim_protocol::shape::transactions::TXN_OFFSET_COMMIT;
 use verbatim_switch::mutant::Mutant;
-use verbatim_switch::{Client, Effect, Era, Pass, Stage, only_while};
+use verbatim_switch::{Client, Eras, Pass, Stage, only_while};
 
-use self::admission::{admit, effect};
 use super::session::Session;
-use crate::brokers::Entrance;
+use crate::api::{Api, Destination};
+use crate::brokers::{BrokerId, Entrance};
 use crate::clients::Listing;
-use crate::copies::Positions;
-use crate::field;
+use crate::fetch_session::SessionTopics;
 use crate::produce::Unforwarded;
 use crate::shared::Shared;
-use crate::translation::{self, Exchange, logs, offers, resets, transactions};
-use crate::upstream::expected::{Expected, Forwarded, Queue, Unanswered};
-use crate::upstream::pool::Pool;
+use crate::translation::{self, logs, offers, resets, topic_ids};
+use crate::upstream::expected::{Expected, Forwarded, Queue, Searches, Unanswered};
 use crate::upstream::{NO_LEASE, framed};
-use crate::versions;
+use crate::{api, misplaced};
 
 const CLIENT_ID_CHARS_MAX: usize = 128;
-/// ListGroups, AlterReplicaLogDirs, DescribeLogDirs and ListTransactions. They name no broker, so a substitute would answer for itself.
-const ABOUT_ONE_BROKER: [i16; 4] = [16, 34, 35, 66];
 
 pub(super) enum End {
     /// With the reason for which it gets no more responses, unless it has closed the connection.
@@ -53,20 +51,19 @@ pub(super) struct Forwarder<'a> {
     unanswered: Unanswered,
     session: Session<'a>,
     listing: Option<Listing<'a>>,
-    /// It decides the era. The name under which its accesses are noted differs if there are too many applications.
+    /// The name under which its accesses are noted differs if there are too many applications.
     application: Arc<str>,
     noted_as: Arc<str>,
     unforwarded: Unforwarded,
     fetching: Option<Box<Fetching<'a>>>,
-    /// True once a fetch has needed a correction. The later ones of its session need not name the topic again.
-    has_positions: bool,
+    fetched: SessionTopics,
     is_librdkafka: bool,
 }
 
 /// The last request, if it is a fetch. At a switch, it is repeated at the next cluster instead of waiting for its time limit.
 struct Fetching<'a> {
     frame: Frame<'a>,
-    era: u16,
+    pass: Pass,
     recall: oneshot::Sender<()>,
 }
 
@@ -90,7 +87,7 @@ impl<'a> Forwarder<'a> {
             noted_as: Arc::default(),
             unforwarded: Unforwarded::default(),
             fetching: None,
-            has_positions: false,
+            fetched: SessionTopics::default(),
             is_librdkafka: false,
         }
     }
@@ -119,23 +116,24 @@ impl<'a> Forwarder<'a> {
     }
 
     /// Ends the queue, and returns what keeps the connections to brokers open.
-    pub(super) fn finish(self) -> Option<Vec<Writer>> {
-        self.session.upstream.map(Pool::into_writers)
+    pub(super) fn finish(self) -> Vec<Writer> {
+        self.session.into_writers()
     }
 
     async fn follow_fetch(
         &mut self,
-        Fetching { frame, era, mut recall }: Fetching<'a>,
+        Fetching { frame, pass, mut recall }: Fetching<'a>,
     ) -> Result<(), Closed> {
-        let (gate, application) = (&self.shared.switch.gate, Arc::clone(&self.application));
+        let gate = &self.shared.switch.gate;
         let has_switched = async {
             tokio::select! {
                 biased;
                 () = recall.closed() => false,
-                () = gate.after(&application, era) => true,
+                () = gate.after(&pass) => true,
             }
         };
         if self.requests.while_silent(has_switched).await == Some(true) && recall.send(()).is_ok() {
+            self.session.retire(|_| true).await;
             Box::pin(self.forward(frame)).await?;
         }
         Ok(())
@@ -152,61 +150,70 @@ impl<'a> Forwarder<'a> {
         if frame.key == TXN_OFFSET_COMMIT && self.is_librdkafka {
             self.listing.iter().for_each(Listing::mark_fragile);
         }
-        let (Frame { key, version, .. }, gate) = (&frame, &self.shared.switch.gate);
-        let (translates, is_produce) = (self.shared.translates(), *key == ApiKey::Produce.number());
-        let is_translated = || {
-            offers::range(*key, gate.eras().number_of(&self.application))
-                .is_some_and(|all| all.contains(version))
+        let (Frame { key, version, .. }, gate, translates) =
+            (&frame, &self.shared.switch.gate, self.shared.translates());
+        let is_offered = |api: &&Api| {
+            api.versions.contains(version)
+                && (api.key != api::PRODUCE || *version >= ApiKey::Produce.api().min)
+                && (!translates || offers::last_version(api, gate.era().number) >= Some(*version))
         };
-        if !versions::is_offered(*key, *version)
-            || is_produce && *version < ApiKey::Produce.api().min
-            || translates && !is_translated()
-        {
+        let Some(api) = Api::of(*key).filter(is_offered) else {
             return Err(Closed::because(format!(
                 "the gateway does not offer version {version} of API {key}"
             )));
-        }
-        if is_produce {
-            return self.produce(frame).await;
-        } else if self.requests.has_closed() {
-            return Ok(());
-        } else if !translates && gate.stage() < Stage::Holding {
-            let sent = forwarded(&frame, gate.era(), None);
-            return self.pass_on(&mut frame, sent).await;
-        } else if let Some(shapes) = translation::shapes(*key) {
-            return Box::pin(self.translate(frame, shapes)).await;
-        }
-        let admitted = async {
-            let pass = admit(self.shared, &self.application, effect(*key), "").await?;
-            if translation::DELETING.contains(key) {
-                pass.era.until_arrived(|group| translation::may_name(&frame.bytes, group)).await;
-            }
-            Ok::<_, Closed>(pass)
         };
-        let Some(pass) = self.requests.unless_closed(admitted).await.transpose()? else { return Ok(()) };
-        let key = *key;
-        if let Some(split) = pass.split.as_ref().filter(|_| translation::DELETING.contains(&key))
-            && let Some(reason) = Box::pin(self.foreign_deletion(split, &mut frame)).await?
-        {
-            drop(pass);
-            return ownership::refuse(reason).await;
+        if api.key == api::PRODUCE {
+            self.produce(api, frame).await
+        } else if self.requests.has_closed() {
+            Ok(())
+        } else if !translates && gate.stage() < Stage::Holding {
+            let sent = forwarded(api, &frame, gate.eras(), None);
+            self.pass_on(&mut frame, sent).await
+        } else if let Some(shapes) = api.shapes() {
+            Box::pin(self.translate(api, frame, shapes)).await
+        } else {
+            Box::pin(self.forward_unread(api, frame)).await
         }
-        if offers::IMMOVABLE_HEARTBEATS.contains(&key) {
-            let broker = self.session.at_home(&pass.era).await.map_err(upstream)?;
-            let response = broker.ask(frame.bytes.clone(), Duration::ZERO).await.map_err(upstream)?;
-            offers::note_immovable(&self.shared.switch.usage, &self.noted_as, &frame.bytes, &response);
-            return self.respond(whole(response)).await;
+    }
+
+    /// Forwards a request that names nothing with an owner.
+    async fn forward_unread(&mut self, api: &'static Api, mut frame: Frame<'a>) -> Result<(), Closed> {
+        let Some(pass) = self.admit(self.ticket(api, Vec::new())).await? else { return Ok(()) };
+        let eras = Arc::clone(&pass.eras);
+        let is_away = eras.is_away(self.session.chosen_era(&eras));
+        match api.destination {
+            Destination::Shares if is_away => {
+                drop(pass);
+                misplaced::delay(misplaced::share_consumer(self.shared, &self.application)).await
+            }
+            Destination::ImmovableGroup => {
+                let response =
+                    self.session.ask(&eras.rest, frame.bytes.clone(), false).await.map_err(upstream)?;
+                offers::note_immovable(&self.shared.switch.usage, &self.noted_as, &frame.bytes, &response);
+                self.respond(whole(response)).await
+            }
+            _ => {
+                let sent = forwarded(api, &frame, eras, Some(pass));
+                self.pass_on(&mut frame, sent).await
+            }
         }
-        let sent = forwarded(&frame, Arc::clone(&pass.era), Some(pass));
-        self.pass_on(&mut frame, sent).await
     }
 
     async fn pass_on(&mut self, frame: &mut Frame<'a>, mut sent: Forwarded<'a>) -> Result<(), Closed> {
-        if ABOUT_ONE_BROKER.contains(&frame.key) && self.session.has_lost_its_broker(&sent.era) {
+        let destination = sent.api.destination;
+        if matches!(destination, Destination::Disks | Destination::Listing(_))
+            && self.session.has_lost_its_broker(self.session.chosen_era(&sent.eras))
+        {
             return Err(Closed::because("its broker has left the cluster"));
         }
         sent.withheld = self.withhold(&sent, frame).await?;
-        match self.reroute(&sent.era, frame).await? {
+        if sent.eras.away.is_some()
+            && matches!(destination, Destination::Owners(_) | Destination::Coordinator | Destination::Both)
+        {
+            sent.joined = Some(Box::pin(self.join(&sent, frame.bytes.clone())).await?);
+            return self.send_parts(Vec::<(_, Bytes)>::new(), sent).await;
+        }
+        match self.reroute(&mut sent, frame).await? {
             Some(parts) => self.send_parts(parts, sent).await,
             None => self.send(framed(frame.bytes.clone()), sent).await,
         }
@@ -227,102 +234,66 @@ impl<'a> Forwarder<'a> {
         self.listing = Some(self.shared.clients.add(client, &self.session.client));
     }
 
-    async fn translate(&mut self, mut frame: Frame<'a>, shapes: Shapes) -> Result<(), Closed> {
-        let (shared, key, version, bytes) = (self.shared, frame.key, frame.version, frame.bytes.len());
-        let own_id = resets::POSITIONING.contains(&key).then(|| client_id(&frame.bytes).into_owned());
-        let fetch = (key == ApiKey::Fetch.number() && shared.target.is_some()).then(|| frame.bytes.clone());
-        let mut request =
-            shapes.request(version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
-        let name =
-            if translation::COORDINATED.contains(&key) { request.text(field::TRANSACTIONAL_ID) } else { "" };
-        let begun = if transactions::BEGINNING.contains(&key) { name } else { "" };
-        // The marker of a transaction is a write to each of its partitions.
-        let marked = transactions::added_topics(key, &request);
-        let effect = if marked.is_empty() { effect(key) } else { Effect::Writes(&marked) };
-        let admitted = admit(shared, &self.application, effect, begun);
-        let Some(pass) = self.requests.unless_closed(admitted).await.transpose()? else { return Ok(()) };
-        if let Some(split) = &pass.split
-            && let Some(reason) = Box::pin(self.foreign_request(split, key, &request, &marked)).await?
-        {
-            drop(pass);
-            return ownership::refuse(reason).await;
-        }
-        shared.switch.usage.renew(name);
-        logs::for_cluster(&pass.era, &mut request);
-        let resuming = own_id.and_then(|id| pass.era.resuming(&id, self.session.client.principal.name()));
-        if !translation::COORDINATED.contains(&key) && resuming.is_none() {
-            let split = pass.split.as_ref().filter(|_| fetch.is_some());
-            let positions =
-                split.and_then(|split| Positions::of(split, &self.application, &request, self.has_positions));
-            self.has_positions |= positions.is_some();
-            let sent = Forwarded { positions, ..forwarded(&frame, Arc::clone(&pass.era), Some(pass)) };
-            frame.bytes = request.into_frame();
-            return self.pass_on_translated(frame, fetch, sent).await;
-        }
-        let (client, pool) = (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
-        let mut exchange = Exchange {
-            shared,
-            era: &pass.era,
-            application: &self.noted_as,
-            key,
-            version,
-            shapes,
-            client,
-            pool,
-        };
-        let exchanged = async {
-            match &resuming {
-                None => exchange.with_transaction(request).await,
-                Some(client) => exchange.with_resets(client, request).await,
-            }
-        };
-        let response = only_while(|| shared.switch.gate.honors(&pass), exchanged).await;
-        if self.requests.has_closed() {
-            return Ok(());
-        }
-        let mut response = response
-            .ok_or_else(|| Closed::because(NO_LEASE))?
-            .map_err(|error| Closed::because(format!("{error:#}")))?;
-        logs::for_client(&pass.era, key, &mut response);
-        let response = whole(response.into_frame());
-        shared.counters.requests.add(1);
-        shared.counters.request_bytes.add(bytes);
-        shared.counters.response_bytes.add(response.len());
-        self.respond(response).await
-    }
-
-    /// Passes on a request. `fetch` has the bytes of one that a switch may have to repeat.
-    async fn pass_on_translated(
+    async fn translate(
         &mut self,
+        api: &'static Api,
         mut frame: Frame<'a>,
-        fetch: Option<Bytes>,
-        mut sent: Forwarded<'a>,
+        shapes: Shapes,
     ) -> Result<(), Closed> {
-        let era = sent.era.number;
+        let shared = self.shared;
+        let own_id = resets::POSITIONING.contains(&api.key).then(|| client_id(&frame.bytes).into_owned());
+        let fetch = (api.key == api::FETCH && shared.target.is_some()).then(|| frame.bytes.clone());
+        let mut request =
+            shapes.request(frame.version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
+        let ticket = self.ticket_for(api, frame.version, &request).await;
+        let Some(pass) = self.admit(ticket).await? else { return Ok(()) };
+        let eras = Arc::clone(&pass.eras);
+        logs::for_cluster(&eras, &mut request);
+        let principal = self.session.client.principal.name();
+        let resuming = own_id.and_then(|id| eras.all().rev().find_map(|era| era.resuming(&id, principal)));
+        let clusters = BTreeSet::from_iter(pass.subject.eras(&eras).map(|era| eras.is_away(era)));
+        if clusters.len() < 2 && (api.destination == Destination::Coordinator || resuming.is_some()) {
+            return Box::pin(self.exchange((api, frame.version, shapes), &pass, resuming, request)).await;
+        } else if resuming.is_some() && api.key == api::LIST_OFFSETS {
+            return Err(Closed::because("it resets positions by outdated metadata"));
+        } else if api.key == api::FETCH && eras.are_several() {
+            let is_away = eras.is_away(self.session.chosen_era(&eras));
+            self.fetched.end_if_outdated(&mut request, clusters.contains(&!is_away));
+        } else if eras.away.is_none() {
+            topic_ids::for_cluster(shared, &eras, false, &mut request);
+        }
+        let mut sent = forwarded(api, &frame, Arc::clone(&eras), Some(pass.clone()));
+        if api.key == api::LIST_OFFSETS {
+            sent.searches = Searches::of(&eras, &request);
+        }
+        frame.bytes = request.into_frame();
         let Some(bytes) = fetch else { return self.pass_on(&mut frame, sent).await };
         let (recall, recalled) = oneshot::channel();
         sent.recalled = Some(recalled);
         self.pass_on(&mut frame, sent).await?;
-        self.fetching = Some(Box::new(Fetching { frame: Frame { bytes, ..frame }, era, recall }));
+        self.fetching = Some(Box::new(Fetching { frame: Frame { bytes, ..frame }, pass, recall }));
         Ok(())
     }
 
     async fn send(&mut self, frame: impl Buf, sent: Forwarded<'a>) -> Result<(), Closed> {
-        let home = self.session.upstream(&sent.era).await.map_err(upstream)?.home.id;
+        let era = if sent.api.destination == Destination::Home {
+            &sent.eras.rest
+        } else {
+            self.session.chosen_era(&sent.eras)
+        };
+        let home = self.session.broker(era).await.map_err(upstream)?;
         self.send_parts(vec![(home, frame)], sent).await
     }
 
     async fn send_parts(
         &mut self,
-        parts: Vec<(i32, impl Buf)>,
+        parts: Vec<(BrokerId, impl Buf)>,
         mut sent: Forwarded<'a>,
     ) -> Result<(), Closed> {
-        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !translation::only_reads(sent.key)));
-        // The parts are for the connections that it has now.
-        let pool = self.session.upstream.as_mut().ok_or_else(|| Closed::because("it has no broker"))?;
+        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !sent.api.only_reads()));
         sent.brokers = parts.iter().map(|(node, _)| *node).collect();
         sent.application = Arc::clone(&self.noted_as);
-        sent.is_rerouted = sent.brokers != [pool.home.id];
+
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(parts.iter().map(|(_, frame)| frame.remaining()).sum());
         // A switch must know the result of each change, also if its client has gone.
@@ -332,17 +303,17 @@ impl<'a> Forwarder<'a> {
         let expected =
             if has_response { Expected::Response(Box::new(sent)) } else { Expected::Ready(Bytes::new()) };
         let is_allowed = || pass.as_ref().is_none_or(|pass| shared.switch.gate.honors(pass));
-        only_while(is_allowed, pool.send(parts, expected))
+        only_while(is_allowed, self.session.send(parts, expected))
             .await
             .ok_or_else(|| Closed::because(NO_LEASE))?
             .map_err(upstream)
     }
 }
 
-fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwarded<'a> {
-    let Frame { key, version, correlation_id, .. } = *frame;
+fn forwarded<'a>(api: &'static Api, frame: &Frame<'a>, eras: Arc<Eras>, pass: Option<Pass>) -> Forwarded<'a> {
+    let Frame { version, correlation_id, .. } = *frame;
     Forwarded {
-        key,
+        api,
         version,
         correlation_id,
         brokers: Vec::new(),
@@ -351,12 +322,13 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         recalled: None,
         refused: None,
         withheld: None,
-        positions: None,
+        joined: None,
+        searches: Searches::default(),
         written: Default::default(),
         first_batches: Vec::new(),
         sequences: Default::default(),
         enlarged: Default::default(),
-        era,
+        eras,
         application: Arc::default(),
         pass,
         unanswered: None,

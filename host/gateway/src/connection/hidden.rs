@@ -2,7 +2,8 @@
 
 use verbatim_protocol::messages::{DescribeConfigsResponse, DescribeQuorumResponse};
 
-const BROKER: i8 = 4;
+use crate::items::BROKER;
+
 /// The ends of the names of configs with addresses.
 const NAMES: [&str; 6] =
     ["listeners", "host.name", "quorum.voters", "bootstrap.servers", "zookeeper.connect", "advertised.port"];

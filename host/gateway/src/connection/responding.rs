@@ -20,17 +20,19 @@ use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::{ApiKey, response};
 use verbatim_switch::Operation;
 
-use super::editing::{decoded, edited, encoded, with_withheld};
+use super::editing::{edited, with_withheld};
 use super::hidden;
-use crate::copies::Positions;
+use crate::api::Destination;
+use crate::brokers::BrokerId;
+use crate::config::Role;
 use crate::produce::Turns;
 use crate::shared::Shared;
-use crate::translation;
+use crate::translation::aliases;
 use crate::translation::pieces::FetchPieces;
 use crate::translation::uses::{self, FetchSession};
 use crate::upstream::expected::{Expected, Forwarded};
 use crate::upstream::{NO_LEASE, framed};
-use crate::{ends, misplaced, parts, withheld};
+use crate::{api, ends, parts, translation};
 
 /// The most that a connection holds of a response to Fetch, or of another one that it need not change.
 const PIECE_BYTES: usize = 256 << 10;
@@ -40,12 +42,11 @@ struct Responder<'a> {
     client: Responses<'a, Shared>,
     /// Reports that the client gets no more responses. The later ones are discarded.
     broken: Option<oneshot::Sender<Closed>>,
-    brokers: BTreeMap<i32, BufReader<Reader>>,
-    /// The id of the broker whose response is being read.
-    current: i32,
+    brokers: BTreeMap<BrokerId, BufReader<Reader>>,
+    /// The broker whose response is being read.
+    current: BrokerId,
     turns: Turns,
     fetched: FetchSession,
-    positions: Positions,
 }
 
 /// Writes the responses in order, until the queue ends or the broker closes the connection.
@@ -60,10 +61,9 @@ pub(super) async fn respond<'a>(
         client,
         broken: Some(broken),
         brokers: BTreeMap::new(),
-        current: -1,
+        current: (Role::Bootstrap, -1),
         turns: Turns::default(),
         fetched: FetchSession::default(),
-        positions: Positions::default(),
     };
     // A broker closes the connection after a refused login, of which the client must still learn.
     let mut is_watching = false;
@@ -142,6 +142,8 @@ impl<'a> Responder<'a> {
             reserved.push(self.client.reserve(length).await?);
             let frame = self.whole(length).await?;
             check_order(request, &frame)?;
+            let frame = aliases::for_client(self.shared, request, self.current.0, frame)
+                .map_err(|error| malformed(request, error))?;
             if request.brokers.len() == 1 {
                 return Ok((frame, reserved));
             }
@@ -150,59 +152,67 @@ impl<'a> Responder<'a> {
             length = self.length(*node).await?;
             self.shared.counters.response_bytes.add(length);
         }
-        let joined = parts::join(request.key, request.version, request.correlation_id, frames);
+        let joined = parts::join(request.api.key, request.version, request.correlation_id, frames);
         Ok((joined.map_err(Closed::because)?, reserved))
     }
 
     /// Returns true if a switch may have gone on without this gateway. Only the response to a read may pass then.
     fn is_late(&self, request: &Forwarded<'a>) -> Result<bool, Closed> {
         let is_late = request.pass.as_ref().is_some_and(|pass| !self.shared.switch.gate.honors(pass));
-        if is_late && !translation::only_reads(request.key) {
-            Err(Closed::because(NO_LEASE))
-        } else {
-            Ok(is_late)
-        }
+        if is_late && !request.api.only_reads() { Err(Closed::because(NO_LEASE)) } else { Ok(is_late) }
     }
 
     async fn pass_on(&mut self, request: &Forwarded<'a>) -> Result<(), Closed> {
-        let (length, brokers) =
-            (self.length(request.brokers.first().copied().unwrap_or(-1)).await?, &self.shared.brokers);
+        let Some(first) = request.brokers.first() else {
+            let joined = request.joined.clone().unwrap_or_default();
+            self.shared.counters.response_bytes.add(joined.len() + LENGTH_BYTES);
+            return self.pass_on_whole(request, joined).await;
+        };
+        let (length, key) = (self.length(*first).await?, request.api.key);
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
-        let (shape, key) = (addresses::shape(request.key, request.version), ApiKey::from_number(request.key));
-        let (role, translated) = (
-            self.shared.side(&request.era).role,
-            translation::shapes(request.key).filter(|_| self.shared.translates()),
-        );
+        let translated = request.api.shapes().filter(|_| self.shared.translates());
         // The broker has chosen the records before it sends the length, so a later switch does not concern them.
         let is_in_time = !self.is_late(request)?;
-        let is_large_fetch = key == Some(ApiKey::Fetch) && length > PIECE_BYTES && request.brokers.len() == 1;
-        let changing = key.filter(|key| withheld::CHANGING.contains(key) && self.shared.translates());
-        if shape.is_none()
-            && changing.is_none()
+        let is_large_fetch = key == api::FETCH && length > PIECE_BYTES && request.brokers.len() == 1;
+        if addresses::shape(key, request.version).is_none()
             && (translated.is_none() || is_large_fetch && is_in_time)
             && !request.is_judged()
             && request.withheld.is_none()
-            && request.positions.is_none()
-            && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
+            && !matches!(key, api::DESCRIBE_CONFIGS | api::DESCRIBE_QUORUM)
         {
-            let pieces =
-                translated.map(|shapes| FetchPieces::new(shapes, request.version, request.era.number));
+            let era = Some(request.eras.of_epochs("")).filter(|_| !request.eras.are_several());
+            let pieces = translated
+                .map(|shapes| FetchPieces::new(shapes, request.version, era, self.is_from_away(request)));
             return self.stream(request, length, pieces).await;
         }
-        let (mut frame, _reserved) = self.joined(request, length).await?;
-        let is_late = self.is_late(request)?;
+        let (frame, _reserved) = self.joined(request, length).await?;
+        self.pass_on_whole(request, frame).await
+    }
+
+    fn is_from_away(&self, request: &Forwarded<'a>) -> bool {
+        self.current.0 != self.shared.side(&request.eras.rest).role
+    }
+
+    async fn pass_on_whole(&mut self, request: &Forwarded<'a>, mut frame: Bytes) -> Result<(), Closed> {
+        let (is_late, translated) =
+            (self.is_late(request)?, request.api.shapes().filter(|_| self.shared.translates()));
+        let changing = translated.and(ApiKey::from_number(request.api.key));
         for topic in changing.map(|key| uses::changed(key, request.version, &frame)).unwrap_or_default() {
             self.shared.switch.usage.note_access(&request.application, Operation::Write, &topic);
         }
-        if let Some(shape) = shape {
-            let replaced = addresses::replace((shape, request.version), frame, |id, host, port| {
-                (brokers.host_of(id), brokers.advertise(role, id, host, port))
-            });
-            frame = replaced.map_err(|error| malformed(request, error))?;
-        }
         if let Some(shapes) = translated {
             let mut response = shapes.response(request.version, frame).map_err(Closed::because)?;
+            if let Destination::Listing(items) = request.api.destination
+                && request.eras.away.is_some()
+            {
+                response = items.filtered(&response, |item| {
+                    self.shared.is_away(&request.eras, item) == self.is_from_away(request)
+                });
+            }
             self.note(request, &response);
+            if !request.searches.is_empty() {
+                Box::pin(request.searches.correct(&self.shared.switch, &request.eras, &mut response)).await;
+            }
             if request.has_acks_0 {
                 // A broker tells such a producer in the same way that it needs new metadata.
                 if translation::errors(&response).any(|code| code != 0) {
@@ -210,51 +220,32 @@ impl<'a> Responder<'a> {
                 }
                 return Ok(());
             }
-            translation::logs::for_client(&request.era, request.key, &mut response);
+            translation::logs::for_client(&request.eras, request.api.key, &mut response);
             frame = response.into_frame();
         }
         let frame = with_withheld(request, self.edit(request, frame, is_late)?)?;
-        let frame = Box::pin(self.between_waves(request, frame)).await?;
+
         self.write(framed(frame)).await;
         Ok(())
-    }
-
-    /// Corrects the response to a fetch from topics that are written in the other cluster.
-    async fn between_waves(&mut self, request: &Forwarded<'a>, frame: Bytes) -> Result<Bytes, Closed> {
-        let Some(((split, application), positions)) = request.split().zip(request.positions.as_ref()) else {
-            return Ok(frame);
-        };
-        let mut response = decoded::<FetchRequest>(request, frame)?;
-        self.positions.update(positions);
-        self.positions.correct(split, application, &mut response).await;
-        encoded::<FetchRequest>(request, &response)
     }
 
     /// Notes what a translated response tells about the topics in use, their ends and their leaders.
     fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
         // Only a fail-over needs the ends, and it needs a second cluster.
         if self.shared.target.is_some() {
-            ends::note(&request.era.ends, request.key, response, &request.written);
+            ends::note(&request.eras, request.api.key, response, &request.written);
         }
         let (shared, usage) = (self.shared, &self.shared.switch.usage);
-        let check_side = |topic: &str| {
-            if let Some((split, application)) = request.split()
-                && !split.is_away(application)
-                && split.is_foreign_topic(application, topic)
-            {
-                misplaced::report(shared, split, application, (Operation::Read, topic));
-            }
-        };
-        match ApiKey::from_number(request.key) {
+        match ApiKey::from_number(request.api.key) {
             Some(ApiKey::Produce) => {
                 translation::producers::note_stored(shared, &request.first_batches, response);
-                uses::note_write(usage, &request.application, response, request.producer)
+                uses::note_write(usage, request, response)
             }
-            Some(ApiKey::Fetch) => self.fetched.note(usage, &request.application, response, check_side),
+            Some(ApiKey::Fetch) => self.fetched.note(usage, &request.application, response),
             _ => {}
         }
         if request.is_rerouted {
-            translation::logs::note_elections(&request.era, response);
+            translation::logs::note_elections(&request.eras, response);
         }
     }
 
@@ -273,18 +264,18 @@ impl<'a> Responder<'a> {
 
     /// Makes the changes for which a response must be decoded.
     fn edit(&mut self, request: &Forwarded<'a>, frame: Bytes, is_late: bool) -> Result<Bytes, Closed> {
-        match ApiKey::from_number(request.key) {
+        match ApiKey::from_number(request.api.key) {
             _ if request.is_judged() => edited::<ProduceRequest>(request, frame, |response| {
-                request.enlarged.explain(self.shared, &request.era, response);
+                request.enlarged.explain(self.shared, &request.eras, response);
                 request.refused.iter().for_each(|(refused, _)| refused.restore(response));
                 self.turns.apply(&request.sequences, response);
             }),
             Some(ApiKey::Fetch) if is_late => {
                 edited::<FetchRequest>(request, frame, translation::logs::remove_records)
             }
-            Some(ApiKey::Metadata) if translation::brokers::has_former(&request.era) => {
+            Some(ApiKey::Metadata) if translation::brokers::has_former(&request.eras) => {
                 edited::<MetadataRequest>(request, frame, |response| {
-                    translation::brokers::add_former(self.shared, &request.era, response)
+                    translation::brokers::add_former(self.shared, &request.eras, response)
                 })
             }
             Some(ApiKey::DescribeConfigs) => {
@@ -332,7 +323,7 @@ impl<'a> Responder<'a> {
     }
 
     /// Waits for the next response, which may take as long as the client is willing to wait.
-    async fn length(&mut self, node: i32) -> Result<usize, Closed> {
+    async fn length(&mut self, node: BrokerId) -> Result<usize, Closed> {
         self.current = node;
         let length = self.broker()?.read_i32().await.map_err(lost)?;
         usize::try_from(length).map_err(|_| lost(io::ErrorKind::InvalidData.into()))
@@ -371,7 +362,7 @@ fn check_order(request: &Forwarded<'_>, frame: &[u8]) -> Result<(), Closed> {
 }
 
 fn malformed(request: &Forwarded<'_>, error: impl Display) -> Closed {
-    Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
+    Closed::because(format!("its broker's response of API {} is malformed: {error}", request.api.key))
 }
 
 fn lost(error: io::Error) -> Closed {

@@ -1,20 +1,28 @@
-//! Connects a client to the right broker with the right login, in whichever cluster it uses.
+//! Connects a client to the right brokers with the right logins, in whichever clusters it uses.
 
+mod asking;
+
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use verbatim_client::cluster::Broker;
-use verbatim_net::client::ClientError;
+use verbatim_net::Writer;
+use verbatim_net::client::{ClientError, Security};
 use verbatim_net::server::relay::{Closed, Identity};
 use verbatim_protocol::messages::ApiVersionsResponse;
-use verbatim_switch::Era;
+use verbatim_switch::{Era, Eras};
 
-use crate::brokers::Entrance;
+use crate::brokers::{BrokerId, Entrance};
+use crate::config::Role;
+use crate::detours;
 use crate::shared::Shared;
-use crate::upstream::Upstream;
-use crate::upstream::expected::Queue;
-use crate::upstream::pool::Pool;
+use crate::side::Side;
+use crate::upstream::expected::{Expected, Queue};
+use crate::upstream::pool::{IDLE_MAX, Pool};
+use crate::upstream::{Upstream, closed};
 
 const NO_BROKER: &str = "no broker runs behind this address";
 
@@ -25,13 +33,18 @@ pub(super) struct Session<'a> {
     queue: Queue<'a>,
     pub(super) client: Arc<Identity>,
     pub(super) greeting: Option<Bytes>,
-    /// The era and the broker whose versions the client knows, or that it is connected to.
-    chosen: Option<(u16, Broker)>,
+    /// The broker of each cluster whose versions the client knows, or that it is connected to.
+    chosen: BTreeMap<Role, Broker>,
+    pools: BTreeMap<Role, Box<Pool<'a>>>,
+    /// The connection for questions to the cluster that the client has not chosen. No other response waits for these.
+    aside: Option<(Role, Box<Upstream<'a>>)>,
+    /// The number of switches that it has followed, and the time that its writes may still wait for detours since.
+    switches: u16,
+    pub(super) patience: Duration,
     /// False if the client learns from a failed ApiVersions that its broker is lost, as it would from a refused connection.
     pub(super) needs_substitute: bool,
     /// True once another broker has answered for that of its port.
     pub(super) has_had_substitute: bool,
-    pub(super) upstream: Option<Pool<'a>>,
 }
 
 impl<'a> Session<'a> {
@@ -49,11 +62,24 @@ impl<'a> Session<'a> {
             queue,
             client: Arc::new(client),
             greeting: None,
-            chosen: None,
+            chosen: BTreeMap::new(),
+            pools: BTreeMap::new(),
+            aside: None,
+            switches: shared.switch.gate.eras().latest(),
+            patience: detours::PATIENCE,
             needs_substitute: true,
             has_had_substitute: false,
-            upstream: None,
         }
+    }
+
+    /// Returns an era at the cluster of the broker that the client has asked for.
+    pub(super) fn chosen_era<'e>(&self, eras: &'e Eras) -> &'e Arc<Era> {
+        let is_alias = |_: &_| self.shared.brokers.is_alias(self.shared.side(&eras.rest).role, self.entrance);
+        eras.any_away().filter(is_alias).unwrap_or(&eras.rest)
+    }
+
+    fn is_chosen(&self, era: &Era) -> bool {
+        Arc::ptr_eq(&self.chosen_era(&self.shared.switch.gate.eras()).site, &era.site)
     }
 
     pub(super) async fn versions(&mut self, era: &Era) -> Result<ApiVersionsResponse, Closed> {
@@ -62,7 +88,7 @@ impl<'a> Session<'a> {
         for broker in self.candidates(era) {
             match side.versions.of(&side.cluster, broker.id).await {
                 Ok(response) => {
-                    self.chosen = Some((era.number, broker));
+                    self.chosen.insert(side.role, broker);
                     return Ok(response);
                 }
                 Err(error) => problem = format!("broker {} does not respond: {}", broker.id, error.cause()),
@@ -72,51 +98,110 @@ impl<'a> Session<'a> {
     }
 
     pub(super) async fn log_in(&mut self, era: &Era, client: Identity) -> Result<(), ClientError> {
-        self.client = Arc::new(client);
+        (self.client, self.aside) = (Arc::new(client), None);
         self.follow(era).await;
-        self.connect_or_report(era).await
+        if let Some(other) = self.shared.other_side(era)
+            && let Ok(security) = self.security(other)
+            && let Some(pool) = self.pools.get_mut(&other.role)
+        {
+            pool.set_security(security);
+        }
+        let connected = self.connect(era).await;
+        self.reported(era, connected)
     }
 
     pub(super) async fn upstream(&mut self, era: &Era) -> Result<&mut Pool<'a>, ClientError> {
+        let role = self.shared.side(era).role;
         self.follow(era).await;
-        if self.upstream.is_none() {
-            Box::pin(self.connect_or_report(era)).await?;
+        if !self.pools.contains_key(&role) {
+            let connected = Box::pin(self.connect(era)).await;
+            self.reported(era, connected)?;
         }
-        let pool = self.upstream.as_mut().ok_or_else(no_broker)?;
-        pool.retire_idle().await;
-        Ok(pool)
+        self.pool(role)
     }
 
-    pub(super) async fn at_home(&mut self, era: &Era) -> Result<&mut Upstream<'a>, ClientError> {
-        self.upstream(era).await?.at_home().await
+    fn pool(&mut self, role: Role) -> Result<&mut Pool<'a>, ClientError> {
+        self.pools.get_mut(&role).map(Box::as_mut).ok_or_else(|| closed(NO_BROKER))
     }
 
-    /// Gives up a broker of an earlier era, or one that has answered for another which is now there.
+    /// Returns the broker that gets a cluster's requests unless the gateway knows better.
+    pub(super) async fn broker(&mut self, era: &Era) -> Result<BrokerId, ClientError> {
+        Ok((self.shared.side(era).role, self.upstream(era).await?.home.id))
+    }
+
+    /// Forwards the parts of a request.
+    pub(super) async fn send(
+        &mut self,
+        parts: Vec<(BrokerId, impl Buf)>,
+        expected: Expected<'a>,
+    ) -> Result<(), ClientError> {
+        for &((role, id), _) in &parts {
+            self.pool(role)?.prepare(id).await?;
+        }
+        self.queue.send(expected).await.map_err(closed)?;
+        for ((role, id), frame) in parts {
+            self.pool(role)?.write(id, frame).await?;
+        }
+        Ok(())
+    }
+
+    /// Closes the connections that were not used for long before the last request, and those that a switch has made useless.
+    pub(super) async fn tidy(&mut self, eras: &Eras) {
+        if std::mem::replace(&mut self.switches, eras.latest()) != eras.latest() {
+            self.patience = detours::PATIENCE;
+            // Writes on a new connection could overtake those for a topic that has not moved.
+            let (home, keeps_names) = (self.shared.side(&eras.rest).role, eras.are_several());
+            self.retire(|role| !keeps_names || eras.away.is_none() && role != home).await;
+        }
+        let Some(last) = self.pools.values().filter_map(|pool| pool.last_use()).max() else { return };
+        self.aside.take_if(|(_, upstream)| upstream.used + IDLE_MAX < last);
+        for pool in self.pools.values_mut() {
+            pool.retire_idle(last).await;
+        }
+    }
+
+    pub(super) async fn retire(&mut self, is_meant: impl Fn(Role) -> bool) {
+        self.chosen.retain(|role, _| !is_meant(*role));
+        for (_, pool) in Vec::from_iter(self.pools.extract_if(.., |role, _| is_meant(*role))) {
+            pool.retire().await;
+        }
+    }
+
+    /// Ends the queue, and returns what keeps the connections to brokers open.
+    pub(super) fn into_writers(self) -> Vec<Writer> {
+        self.pools.into_values().flat_map(|pool| pool.into_writers()).collect()
+    }
+
+    /// Gives up a broker that has answered for another which is now there.
     async fn follow(&mut self, era: &Era) {
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
-        let may_differ = era.number > 0 || self.has_had_substitute;
-        let is_replaced = |id| {
-            brokers.behind(role, self.entrance).is_some_and(|own| own.id != id)
+        let is_replaced = |chosen: &Broker| {
+            brokers.behind(role, self.entrance).is_some_and(|own| own.id != chosen.id)
                 && !brokers.has_left(role, self.entrance)
         };
-        let is_outdated =
-            |(its, broker): &mut (u16, Broker)| *its != era.number || may_differ && is_replaced(broker.id);
-        if self.chosen.take_if(is_outdated).is_some()
-            && let Some(old) = self.upstream.take()
+        if (self.switches > 0 || self.has_had_substitute)
+            && self.chosen.get(&role).is_some_and(is_replaced)
+            && self.is_chosen(era)
         {
-            old.retire().await;
+            self.retire(|its| its == role).await;
         }
     }
 
     /// Returns the brokers that may serve the client, in the order in which to try them.
     fn candidates(&mut self, era: &Era) -> Vec<Broker> {
-        if let Some((_, chosen)) = &self.chosen {
-            return vec![chosen.clone()];
-        }
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
         let own = brokers.behind(role, self.entrance);
+        if let Some(chosen) = self.chosen.get(&role) {
+            return vec![chosen.clone()];
+        } else if !self.is_chosen(era) {
+            return own
+                .and_then(|own| brokers.running(role, own.id))
+                .into_iter()
+                .chain(brokers.in_turn(role))
+                .collect();
+        }
         // Any broker can tell a client that the id of the other cluster has gone, or that it is not the coordinator.
-        let takes_any = own.is_none() && (self.entrance == Entrance::Bootstrap || era.number > 0)
+        let takes_any = own.is_none() && (self.entrance == Entrance::Bootstrap || self.switches > 0)
             || self.needs_substitute
                 && self.has_lost_its_broker(era)
                 && brokers.allows_substitute(role, self.entrance);
@@ -143,15 +228,15 @@ impl<'a> Session<'a> {
     pub(super) fn has_lost_its_broker(&self, era: &Era) -> bool {
         let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
         brokers.has_left(role, self.entrance)
-            && (era.number == 0 || brokers.behind(role, self.entrance).is_some())
+            && (self.switches == 0 || brokers.behind(role, self.entrance).is_some())
     }
 
-    async fn connect_or_report(&mut self, era: &Era) -> Result<(), ClientError> {
-        let connected = self.connect(era).await;
+    /// Shows the result of a login on the status page.
+    fn reported<T>(&self, era: &Era, connected: Result<T, ClientError>) -> Result<T, ClientError> {
         let Shared { counters, refusals, problems, .. } = self.shared;
         let (logins, user) = (&self.shared.side(era).logins, self.client.principal.name());
         match &connected {
-            Ok(()) => {
+            Ok(_) => {
                 logins.note_success(user);
                 refusals.end(user, self.host);
             }
@@ -168,36 +253,40 @@ impl<'a> Session<'a> {
             "Put client properties that the cluster accepts into its file in the folder --{}.",
             logins.option("logins")
         );
-        problems.set(&format!("client {}", self.client.principal), connected.as_ref().err(), &remedy);
+        let place = if self.shared.switch.gate.eras().is_away(era) { " in moved waves" } else { "" };
+        problems.set(&format!("client {}{place}", self.client.principal), connected.as_ref().err(), &remedy);
         connected
     }
 
-    async fn connect(&mut self, era: &Era) -> Result<(), ClientError> {
+    fn security(&self, side: &Side) -> Result<Security, ClientError> {
         let principal = &self.client.principal;
         let denied = |remedy| ClientError::Denied {
             problem: format!("{principal} has no login at the cluster"),
             remedy,
         };
-        let security =
-            self.shared.side(era).logins.of(principal.name(), Some(&self.client)).map_err(denied)?;
-        if let Some(upstream) = &mut self.upstream {
-            upstream.set_security(security);
+        side.logins.of(principal.name(), Some(&self.client)).map_err(denied)
+    }
+
+    async fn connect(&mut self, era: &Era) -> Result<(), ClientError> {
+        let (role, security) = (self.shared.side(era).role, self.security(self.shared.side(era))?);
+        if let Some(pool) = self.pools.get_mut(&role) {
+            pool.set_security(security);
             return Ok(());
         }
-        let mut opened = Err(no_broker());
+        let mut opened = Err(closed(NO_BROKER));
         for broker in self.candidates(era) {
-            let mut pool =
-                Pool::new(broker.clone(), security.clone(), self.greeting.clone(), self.queue.clone());
+            let mut pool = Pool::new(
+                (role, broker.clone()),
+                security.clone(),
+                self.greeting.clone(),
+                self.queue.clone(),
+            );
             opened = pool.at_home().await.map(drop).map(|()| pool);
-            self.chosen = Some((era.number, broker));
+            self.chosen.insert(role, broker);
             if !matches!(opened, Err(ClientError::Connect(_))) {
                 break;
             }
         }
-        opened.map(|upstream| self.upstream = Some(upstream))
+        opened.map(|pool| _ = self.pools.insert(role, Box::new(pool)))
     }
-}
-
-fn no_broker() -> ClientError {
-    ClientError::Closed { reason: NO_BROKER.to_owned() }
 }

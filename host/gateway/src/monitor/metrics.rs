@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use verbatim_monitor::{Family, Kind, MetricsWriter, PROBLEMS};
-use verbatim_switch::{Stage, Supply};
+use verbatim_switch::Stage;
 
 use crate::config::Role;
 use crate::shared::Shared;
@@ -133,19 +134,19 @@ const COPY_LAG: Family = Family {
     name: "verbatim_gateway_copy_lag_seconds",
     kind: Kind::Gauge,
     labels: &[],
-    help: "Time by which the slowest copy that these waves read is at least behind its source.",
+    help: "Always 0, because no client reads a copy. It remains for existing alerts.",
 };
 const UNSUPPLIED: Family = Family {
     name: "verbatim_gateway_mirror_missing",
     kind: Kind::Gauge,
     labels: &[],
-    help: "1 if these waves read a topic whose copy or mirror is missing or cannot be checked, otherwise 0.",
+    help: "Always 0, because no client needs a mirror. It remains for existing alerts.",
 };
 const MISPLACED: Family = Family {
     name: "verbatim_gateway_misplaced_requests_total",
     kind: Kind::Counter,
     labels: &[],
-    help: "Refused uses of a topic, group or transactional id that belongs to the other cluster.",
+    help: "Requests that were delayed because a transaction or a share group would span both clusters.",
 };
 
 pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
@@ -217,11 +218,9 @@ pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fm
 }
 
 pub(super) fn write_waves(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    let waves = shared.switch.gate.eras().split.as_ref().map_or(0, |split| split.waves);
-    let Supply { failure, slowest, .. } = shared.switch.supply().unwrap_or_default();
-    out.one(&WAVES, waves.try_into().ok())?;
-    out.family(&COPY_LAG, |series| series.time(&[], slowest.unwrap_or_default().1))?;
-    out.one(&UNSUPPLIED, Some(failure.is_some().into()))?;
+    out.one(&WAVES, shared.switch.gate.eras().waves_away().try_into().ok())?;
+    out.family(&COPY_LAG, |series| series.time(&[], Duration::ZERO))?;
+    out.one(&UNSUPPLIED, Some(0))?;
     out.one(&MISPLACED, Some(shared.counters.misplaced.get()))
 }
 

@@ -8,7 +8,7 @@ use verbatim_client::cluster::Partition;
 use verbatim_engine::{ENLARGED_REMEDY, shrunk};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::{ProduceRequest, ProduceResponse};
-use verbatim_switch::Era;
+use verbatim_switch::Eras;
 
 use crate::shared::Shared;
 
@@ -31,13 +31,21 @@ impl Enlarged {
     pub(super) async fn fit(
         &mut self,
         shared: &Shared,
-        era: &Era,
+        eras: &Eras,
         request: &mut ProduceRequest,
     ) -> Result<(), String> {
-        let side = shared.side(era);
-        side.size_limits.learn(&side.cluster, self.0.keys().map(|partition| &partition.topic)).await;
+        let owner = |topic: &str| shared.side(eras.of_topic(topic));
+        for side in Vec::from_iter(shared.sides()) {
+            let own = Vec::from_iter(
+                self.0
+                    .keys()
+                    .map(|partition| &partition.topic)
+                    .filter(|topic| owner(topic).role == side.role),
+            );
+            side.size_limits.learn(&side.cluster, own.into_iter()).await;
+        }
         for topic in &mut request.topic_data {
-            let limit = side.size_limits.of(&topic.name);
+            let limit = owner(&topic.name).size_limits.of(&topic.name);
             for data in &mut topic.partition_data {
                 let partition = Partition { topic: topic.name.to_string(), index: data.index };
                 let Some((growth, batch)) = self.0.get_mut(&partition).zip(data.records.clone()) else {
@@ -59,7 +67,7 @@ impl Enlarged {
     }
 
     /// Adds the cause to the broker's refusals of these batches.
-    pub(crate) fn explain(&self, shared: &Shared, era: &Era, response: &mut ProduceResponse) {
+    pub(crate) fn explain(&self, shared: &Shared, eras: &Eras, response: &mut ProduceResponse) {
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge].map(ErrorCode::number);
         for topic in &mut response.responses {
             for result in
@@ -67,7 +75,7 @@ impl Enlarged {
             {
                 let partition = Partition { topic: topic.name.to_string(), index: result.index };
                 let Some(growth) = self.0.get(&partition) else { continue };
-                shared.side(era).size_limits.forget(&partition.topic);
+                shared.side(eras.of_topic(&partition.topic)).size_limits.forget(&partition.topic);
                 result.error_message = Some(growth.report(shared, &partition.topic).into());
             }
         }

@@ -5,22 +5,30 @@
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::MetadataResponse;
 use verbatim_protocol::messages::metadata_response::MetadataResponseBroker;
-use verbatim_switch::Era;
+use verbatim_switch::Eras;
 
+use crate::broker_ids;
 use crate::shared::Shared;
 
 const LISTED_MS: i64 = 24 * 3_600_000;
 
-pub(crate) fn has_former(era: &Era) -> bool {
-    era.number > 0 && now_ms().saturating_sub(era.handover.at_ms) < LISTED_MS
+pub(crate) fn has_former(eras: &Eras) -> bool {
+    // A wave removes brokers only if it is the last one to return.
+    let mut switches = eras.all().filter(|era| eras.away.is_none() || era.number == eras.rest.number);
+    switches.any(|era| era.number > 0 && now_ms().saturating_sub(era.handover.at_ms) < LISTED_MS)
 }
 
-pub(crate) fn add_former(shared: &Shared, era: &Era, response: &mut MetadataResponse) {
-    let former = shared.brokers.absent_from(shared.side(era).role).into_iter().map(|(id, port)| {
-        MetadataResponseBroker::default()
-            .with_node_id(id.into())
-            .with_host(shared.brokers.host_of(id).into_owned().into())
-            .with_port(port.into())
-    });
+pub(crate) fn add_former(shared: &Shared, eras: &Eras, response: &mut MetadataResponse) {
+    let former = shared
+        .brokers
+        .absent_from(shared.side(&eras.rest).role)
+        .into_iter()
+        .filter(|(id, _)| eras.away.is_none() || broker_ids::real(*id).is_none())
+        .map(|(id, port)| {
+            MetadataResponseBroker::default()
+                .with_node_id(id.into())
+                .with_host(shared.brokers.host_of(id).into_owned().into())
+                .with_port(port.into())
+        });
     response.brokers.extend(former);
 }

@@ -1,4 +1,4 @@
-//! Translates topic ids and leader epochs.
+//! Translates leader epochs.
 //!
 //! Clients ignore a leader with a lower epoch than they know, so each era raises the epochs of leaders. Those of records mean nothing at
 //! the other cluster, and are hidden. A consumer then never validates its position, during which it would leave it out of its commits.
@@ -7,22 +7,21 @@ use verbatim_batch::{OVERHEAD_LEN, Prefix};
 use verbatim_protocol::messages::FetchResponse;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::Era;
+use verbatim_switch::Eras;
 
 use crate::field;
 
 const EPOCHS_OF_ERA: i64 = 1 << 20;
-const NO_EPOCH: i32 = -1;
+pub(crate) const NO_EPOCH: i32 = -1;
 /// Lower than any leader's, so that the client is told to refresh its metadata, unless the gateway knows the leader.
 pub(crate) const FENCED_EPOCH: i32 = -2;
 const OF_RECORDS: [&str; 2] = [field::COMMITTED_LEADER_EPOCH, field::LAST_FETCHED_EPOCH];
 
-pub(crate) fn for_cluster(era: &Era, request: &mut Fields) {
+pub(crate) fn for_cluster(eras: &Eras, request: &mut Fields) {
     request.change_numbers(&OF_RECORDS, |_| NO_EPOCH.into());
-    if era.number > 0 {
-        request.change_uuids(field::TOPIC_ID, |id| era.topic_ids.get(&id).copied().unwrap_or(id));
-        request.change_numbers(&[field::CURRENT_LEADER_EPOCH], |epoch| {
-            match (epoch, epoch - first_epoch(era.number)) {
+    if eras.latest() > 0 {
+        change_epochs(eras, request, field::CURRENT_LEADER_EPOCH, |era, epoch| {
+            match (epoch, epoch - first_epoch(era)) {
                 (..0, _) => epoch,
                 (_, ..0) => FENCED_EPOCH.into(),
                 (_, real) => real,
@@ -31,26 +30,40 @@ pub(crate) fn for_cluster(era: &Era, request: &mut Fields) {
     }
 }
 
-pub(crate) fn for_client(era: &Era, key: i16, response: &mut Fields) {
+pub(crate) fn for_client(eras: &Eras, key: i16, response: &mut Fields) {
     match ApiKey::from_number(key) {
         Some(ApiKey::Fetch) => response.change_bytes(field::RECORDS, hide_epochs),
         Some(ApiKey::ListOffsets) => response.set(field::LEADER_EPOCH, NO_EPOCH),
         Some(ApiKey::OffsetFetch) => response.change_numbers(&OF_RECORDS, |_| NO_EPOCH.into()),
         // The client has its epoch from elsewhere, and a switch truncates nothing.
-        Some(ApiKey::OffsetForLeaderEpoch) if era.number > 0 => {
+        Some(ApiKey::OffsetForLeaderEpoch) if eras.latest() > 0 => {
             response.set(field::LEADER_EPOCH, 0);
             response.set(field::END_OFFSET, i64::MAX);
         }
         _ => {}
     }
-    if era.number > 0 {
-        response.change_uuids(field::TOPIC_ID, |id| era.handover.topic_ids.get(&id).copied().unwrap_or(id));
-        response.change_numbers(&[field::LEADER_EPOCH], |epoch| raised(era.number, epoch));
+    if eras.latest() > 0 {
+        response.change_uuids(field::TOPIC_ID, |id| eras.known_topic_id(id));
+        change_epochs(eras, response, field::LEADER_EPOCH, raised);
+    }
+}
+
+/// Changes the fields with this name, each by the era of its topic.
+fn change_epochs(eras: &Eras, message: &mut Fields, name: &str, change: impl Fn(u16, i64) -> i64) {
+    let (mut topic, mut era, mut epochs) = ("", None, Vec::new());
+    for one in message.all(&[field::NAME, field::TOPIC, name]) {
+        match one.name {
+            field::NAME | field::TOPIC => (topic, era) = (one.text(), None),
+            _ => epochs.push(change(*era.get_or_insert_with(|| eras.of_epochs(topic)), one.number())),
+        }
+    }
+    if !epochs.is_empty() {
+        super::replace_numbers(message, &[name], epochs);
     }
 }
 
 /// Notes the partitions whose leader has changed since the switch.
-pub(crate) fn note_elections(era: &Era, response: &Fields) {
+pub(crate) fn note_elections(eras: &Eras, response: &Fields) {
     const MOVED: [ErrorCode; 3] =
         [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownTopicOrPartition];
     let (mut topic, mut index) = ("", -1);
@@ -60,7 +73,7 @@ pub(crate) fn note_elections(era: &Era, response: &Fields) {
         match field.name {
             field::NAME | field::TOPIC => topic = field.text(),
             field::ERROR_CODE if MOVED.iter().any(|code| field.number() == i64::from(code.number())) => {
-                era.forget_leader(topic, index)
+                eras.of_topic(topic).forget_leader(topic, index)
             }
             field::ERROR_CODE => {}
             _ => index = field.number().try_into().unwrap_or(-1),

@@ -32,7 +32,8 @@ const EMPTY: &[u8] = &[1];
 
 impl Exchange<'_, '_> {
     pub(super) async fn with_member(&mut self, request: Fields) -> anyhow::Result<Fields> {
-        let mut response = match self.era.group(request.text(field::GROUP_ID)) {
+        let era = self.eras.of(Resource::Group, request.text(field::GROUP_ID));
+        let mut response = match era.group(request.text(field::GROUP_ID)) {
             None => self.ask(request.clone()).await?,
             Some(group) if self.key == CONSUMER_GROUP_HEARTBEAT => {
                 self.consumer_heartbeat(group, &request).await?
@@ -42,7 +43,7 @@ impl Exchange<'_, '_> {
                 None => self.once_settled(group, request.clone()).await?,
             },
         };
-        if self.era.is_forced && self.key == CONSUMER_GROUP_HEARTBEAT && generation(&request) > 0 {
+        if era.is_forced && self.key == CONSUMER_GROUP_HEARTBEAT && generation(&request) > 0 {
             // The group has only commits here. Its members take the first error as final, and join again after the second.
             replace_errors(
                 &mut response,
@@ -50,7 +51,7 @@ impl Exchange<'_, '_> {
                 ErrorCode::UnknownMemberId.number(),
             );
         }
-        if self.era.number > 0 && errors(&response).eq([UNRELEASED_INSTANCE_ID]) {
+        if era.number > 0 && errors(&response).eq([UNRELEASED_INSTANCE_ID]) {
             response = self.join_again(&request).await?;
         }
         if errors(&response).any(|code| code == 0) {

@@ -1,39 +1,27 @@
 //! Offers only what can be translated, and what both clusters have: a connection keeps its versions across a switch.
 
-use std::ops::RangeInclusive;
-
-use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::ApiVersionsResponse;
-use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, TXN_OFFSET_COMMIT};
 use verbatim_switch::Usage;
 
 use super::uses;
+use crate::api::{Api, Destination};
 
-/// ShareGroupHeartbeat and StreamsGroupHeartbeat. Their groups work until the first switch, which they prevent.
-pub(crate) const IMMOVABLE_HEARTBEATS: [i16; 2] = [76, 88];
-/// The last version of Fetch with the names of topics, whose use is noted.
-const FETCH_MAX: i16 = 12;
-
-pub(crate) fn range(key: i16, era: u16) -> Option<RangeInclusive<i16>> {
-    match (ApiKey::from_number(key), key) {
-        (Some(ApiKey::Fetch), _) => Some(0..=FETCH_MAX),
-        (Some(known), _) if super::shapes(key).is_some() => Some(0..=known.api().max),
-        (_, ADD_PARTITIONS_TO_TXN) => Some(0..=3),
-        (_, TXN_OFFSET_COMMIT) => Some(0..=5),
-        _ => (era == 0 || !IMMOVABLE_HEARTBEATS.contains(&key)).then_some(0..=i16::MAX),
-    }
+/// Returns the last version of an API, unless the route has moved and it cannot be used.
+pub(crate) fn last_version(api: &Api, era: u16) -> Option<i16> {
+    (era == 0 || api.destination != Destination::ImmovableGroup).then_some(api.translated_max)
 }
 
 pub(crate) fn restrict(ours: &mut ApiVersionsResponse, era: u16, theirs: Option<ApiVersionsResponse>) {
     let theirs = theirs.unwrap_or_else(|| ours.clone());
     ours.api_keys.retain_mut(|api| {
-        let Some((range, other)) =
-            range(api.api_key, era).zip(theirs.api_keys.iter().find(|other| other.api_key == api.api_key))
+        let Some((last, other)) = Api::of(api.api_key)
+            .and_then(|own| last_version(own, era))
+            .zip(theirs.api_keys.iter().find(|other| other.api_key == api.api_key))
         else {
             return false;
         };
-        api.min_version = api.min_version.max(other.min_version).max(*range.start());
-        api.max_version = api.max_version.min(other.max_version).min(*range.end());
+        api.min_version = api.min_version.max(other.min_version);
+        api.max_version = api.max_version.min(other.max_version).min(last);
         true
     });
     ours.finalized_features.retain_mut(|feature| {
@@ -45,7 +33,7 @@ pub(crate) fn restrict(ours: &mut ApiVersionsResponse, era: u16, theirs: Option<
     });
 }
 
-/// Notes the group of an accepted heartbeat of these kinds. The request begins with its id, and the error follows the throttle time.
+/// Notes the group of an accepted heartbeat, for the kinds that cannot move. The request begins with its id, and the error follows the throttle time.
 pub(crate) fn note_immovable(usage: &Usage, application: &str, request: &[u8], response: &[u8]) {
     let id = match super::split_header(request).unwrap_or_default().1 {
         [0, length @ 1..0x80, rest @ ..] => rest.get(..usize::from(length - 1)),

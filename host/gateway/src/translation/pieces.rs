@@ -5,13 +5,15 @@ use verbatim_batch::PREFIX_LEN;
 use verbatim_protocol::shape::fields::{Fields, Scan, Shapes};
 
 use super::logs;
-use crate::field;
+use crate::{broker_ids, field};
 
 /// Makes the changes of [`logs::for_client`]. The offered versions of Fetch have no topic ids.
 pub(crate) struct FetchPieces {
     shapes: Shapes,
     version: i16,
-    era: u16,
+    /// `None` if the topics can differ in it. Clients then ask for the metadata instead of following a hint.
+    era: Option<u16>,
+    is_away: bool,
     scan: Scan,
     /// The bytes that are left of the current batch, and of its partition's records after it.
     batch: usize,
@@ -19,8 +21,8 @@ pub(crate) struct FetchPieces {
 }
 
 impl FetchPieces {
-    pub(crate) fn new(shapes: Shapes, version: i16, era: u16) -> Self {
-        Self { shapes, version, era, scan: shapes.scan_response(version), batch: 0, records: 0 }
+    pub(crate) fn new(shapes: Shapes, version: i16, era: Option<u16>, is_away: bool) -> Self {
+        Self { shapes, version, era, is_away, scan: shapes.scan_response(version), batch: 0, records: 0 }
     }
 
     /// Returns the number of bytes that may pass. The next piece must begin with the others.
@@ -57,11 +59,17 @@ impl FetchPieces {
     }
 
     fn pass_fields(&mut self, bytes: &mut [u8]) -> anyhow::Result<usize> {
-        let scanned = self.scan.advance(bytes, field::LEADER_EPOCH)?;
-        for place in scanned.places {
+        let scanned = self.scan.advance(bytes, &[field::LEADER_EPOCH, field::PREFERRED_READ_REPLICA])?;
+        for (name, place) in scanned.places {
             if let Some(field) = bytes.get_mut(place).and_then(|field| field.first_chunk_mut()) {
-                let raised = logs::raised(self.era, i32::from_be_bytes(*field).into());
-                *field = i32::try_from(raised)?.to_be_bytes();
+                let number = i32::from_be_bytes(*field);
+                let changed = match (name, self.era) {
+                    (field::LEADER_EPOCH, Some(era)) => logs::raised(era, number.into()).try_into()?,
+                    (field::LEADER_EPOCH, None) => logs::NO_EPOCH,
+                    _ if self.is_away => broker_ids::alias(number),
+                    _ => number,
+                };
+                *field = changed.to_be_bytes();
             }
         }
         self.records = scanned.contents;
@@ -106,7 +114,8 @@ mod tests {
     }
 
     fn pass(version: i16, frame: &[u8], size: usize) -> anyhow::Result<(Vec<u8>, Vec<u8>)> {
-        let mut pieces = FetchPieces::new(Shapes::of(ApiKey::Fetch.number()).unwrap(), version, 2);
+        let mut pieces =
+            FetchPieces::new(Shapes::of(ApiKey::Fetch.number()).unwrap(), version, Some(2), false);
         let (mut piece, mut passed) = (Vec::new(), Vec::new());
         for read in frame.chunks(size) {
             piece.extend(read);

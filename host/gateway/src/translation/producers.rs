@@ -3,6 +3,7 @@
 //! A leader accepts any first sequence number of a producer. So the gateway does what the former leader would have done: it recognizes the
 //! retry of a stored batch, refuses other earlier sequences, and lets no batch overtake the next one.
 
+mod checksum;
 mod earlier;
 mod place;
 
@@ -18,8 +19,8 @@ use verbatim_protocol::messages::produce_request::PartitionProduceData;
 use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, TopicName};
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::Era;
 use verbatim_switch::mutant::Mutant;
+use verbatim_switch::{Era, Eras};
 
 use self::place::{Batch, Place};
 use super::by_partition;
@@ -40,17 +41,21 @@ pub(crate) fn id(request: &ProduceRequest) -> Option<i64> {
     Some(header(request.topic_data.first()?.partition_data.first()?)?.producer_id)
 }
 
-/// Gives the batches their headers for the cluster, and takes out those that the gateway answers. Returns the keys of the
+/// Gives the batches of an era their headers for the cluster, and takes out those that the gateway answers. Returns the keys of the
 /// batches that are their producers' first after the switch.
 pub(crate) async fn translate(
     shared: &Shared,
-    era: &Era,
+    (eras, era): (&Eras, &Era),
     request: &mut ProduceRequest,
     pool: &mut Pool<'_>,
     refused: &mut Refused,
 ) -> Vec<Key> {
     let (name, mut batches) = (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
-    for topic in &mut request.topic_data {
+    for topic in request
+        .topic_data
+        .iter_mut()
+        .filter(|topic| !name.is_empty() || eras.of_topic(&topic.name).number == era.number)
+    {
         for data in &mut topic.partition_data {
             let partition = Partition { topic: topic.name.to_string(), index: data.index };
             batches.extend(

@@ -1,7 +1,7 @@
 //! Translates the producer ids in the requests to coordinators.
 
 use tokio::time::timeout;
-use verbatim_protocol::shape::fields::{Fields, Value};
+use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
@@ -40,9 +40,10 @@ impl Exchange<'_, '_> {
             &mut request,
             real.unwrap_or(Identity { id: producer_ids::at_cluster(client.id, era.number), ..client }),
         );
+        let group = request.text(field::GROUP_ID).to_owned();
         let mut response = match real {
             None if self.key == TXN_OFFSET_COMMIT => self.refuse_offsets(request).await?,
-            _ => self.with_member(request).await?,
+            _ => self.with_placeholders(request).await?,
         };
         response.change_numbers(&[field::PRODUCER_ID], |id| era.at_client(&name, id).unwrap_or(id));
         if let Some(latest) = era.transactor(&name).as_deref() {
@@ -69,6 +70,9 @@ impl Exchange<'_, '_> {
         if errors(&response).any(|code| code == 0) {
             self.shared.switch.usage.note(Resource::TransactionalId, &name);
             self.shared.switch.usage.note_access(self.application, Operation::Transaction, &name);
+            if self.key == TXN_OFFSET_COMMIT {
+                self.shared.switch.usage.note_access(self.application, Operation::TransactedCommit, &group);
+            }
         }
         Ok(response)
     }
@@ -104,14 +108,6 @@ impl Exchange<'_, '_> {
         let refusals = [0, ErrorCode::UnknownTopicOrPartition.number()];
         replace_errors(&mut response, &refusals, ErrorCode::InvalidProducerEpoch.number());
         Ok(response)
-    }
-}
-
-/// Returns the topics that a request adds to a transaction.
-pub(crate) fn added_topics(key: i16, request: &Fields) -> Vec<&str> {
-    match key {
-        ADD_PARTITIONS_TO_TXN => request.all(&[field::NAME]).map(Value::text).collect(),
-        _ => Vec::new(),
     }
 }
 

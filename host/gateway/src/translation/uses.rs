@@ -15,7 +15,8 @@ use verbatim_protocol::{ApiKey, response};
 use verbatim_switch::{Operation, Resource, Usage};
 
 use crate::field;
-use crate::withheld::TOPIC;
+use crate::items::TOPIC;
+use crate::upstream::expected::Forwarded;
 
 /// The interval at which all topics of a session are noted.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -29,13 +30,12 @@ pub(crate) struct FetchSession {
 }
 
 impl FetchSession {
-    /// Notes the topics of a response, and passes each of them to `also`.
-    pub(crate) fn note(&mut self, usage: &Usage, application: &str, response: &Fields, also: impl Fn(&str)) {
+    /// Notes the topics of a response.
+    pub(crate) fn note(&mut self, usage: &Usage, application: &str, response: &Fields) {
         let id = response.number(field::SESSION_ID).unwrap_or(0);
         self.update(id, accepted(response), Instant::now(), |topic| {
             usage.note(Resource::Topic, topic);
             usage.note_access(application, Operation::Read, topic);
-            also(topic);
         });
     }
 
@@ -60,10 +60,15 @@ impl FetchSession {
     }
 }
 
-pub(crate) fn note_write(usage: &Usage, application: &str, response: &Fields, mut producer: Option<i64>) {
+pub(crate) fn note_write(usage: &Usage, request: &Forwarded<'_>, response: &Fields) {
+    let (application, mut producer) = (&request.application, request.producer);
+    let is_transacted = request.names().any(|(resource, _)| resource == Resource::TransactionalId);
     for topic in accepted(response) {
         usage.note(Resource::Topic, topic);
         usage.note_access(application, Operation::Write, topic);
+        if is_transacted {
+            usage.note_access(application, Operation::TransactedWrite, topic);
+        }
         producer.take().inspect(|id| usage.note(Resource::Producer, &id.to_string()));
     }
 }

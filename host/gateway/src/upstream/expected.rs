@@ -1,17 +1,20 @@
 //! The queue between the halves of a connection. Each entry precedes its request.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
+use verbatim_client::cluster::Partition;
 use verbatim_net::server::relay::Reserved;
 use verbatim_net::{Reader, Writer};
 use verbatim_protocol::Response;
-use verbatim_switch::{Era, Pass, Split};
+use verbatim_switch::{Eras, Pass, Resource};
 
+use crate::api::Api;
+use crate::brokers::BrokerId;
 use crate::continued::Key;
-use crate::copies::Positions;
 use crate::detours::Detour;
 use crate::ends::BatchLengths;
 use crate::produce::{Enlarged, Refused, Sequences};
@@ -22,25 +25,25 @@ pub(crate) type Unanswered = mpsc::Sender<Infallible>;
 
 pub(crate) enum Expected<'a> {
     /// The later responses of the broker with this id come from this connection.
-    From(i32, Reader),
+    From(BrokerId, Reader),
     /// A connection that had to stay open for the responses before this entry.
-    Retired(i32, Writer),
+    Retired(BrokerId, Writer),
     /// Tells that the earlier requests are answered.
     Reached(oneshot::Sender<()>),
     /// The broker's response to the client.
     Response(Box<Forwarded<'a>>),
     /// The broker's response to the gateway.
-    Own(i32, oneshot::Sender<Bytes>),
+    Own(BrokerId, oneshot::Sender<Bytes>),
     /// The gateway's response to the client, with its length. It is empty if the request has none.
     Ready(Bytes),
 }
 
 pub(crate) struct Forwarded<'a> {
-    pub(crate) key: i16,
+    pub(crate) api: &'static Api,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
     /// The brokers that have got a part of it, and true if the gateway has chosen any of them.
-    pub(crate) brokers: Vec<i32>,
+    pub(crate) brokers: Vec<BrokerId>,
     pub(crate) is_rerouted: bool,
     pub(crate) detour: Option<Detour>,
     /// Tells that the client gets the response of the next cluster instead.
@@ -49,14 +52,15 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) refused: Option<(Refused, Reserved<'a>)>,
     /// The results for the topics that the gateway has taken out of any other request.
     pub(crate) withheld: Option<Box<Response>>,
-    /// They exist for a fetch whose response depends on the other cluster.
-    pub(crate) positions: Option<Positions>,
+    /// The response, if the gateway has collected it from both clusters.
+    pub(crate) joined: Option<Bytes>,
+    pub(crate) searches: Searches,
     pub(crate) written: BatchLengths,
     /// The batches that are their producers' first after a switch.
     pub(crate) first_batches: Vec<Key>,
     pub(crate) sequences: Sequences,
     pub(crate) enlarged: Enlarged,
-    pub(crate) era: Arc<Era>,
+    pub(crate) eras: Arc<Eras>,
     pub(crate) application: Arc<str>,
     pub(crate) pass: Option<Pass>,
     pub(crate) unanswered: Option<Unanswered>,
@@ -67,10 +71,11 @@ pub(crate) struct Forwarded<'a> {
 }
 
 impl Forwarded<'_> {
-    /// Returns the split and the application by which it is routed, between the waves of a migration.
-    pub(crate) fn split(&self) -> Option<(&Split, &str)> {
-        let pass = self.pass.as_ref()?;
-        Some((pass.split.as_deref()?, &pass.application))
+    pub(crate) fn names(&self) -> impl Iterator<Item = (Resource, &str)> {
+        self.pass
+            .iter()
+            .flat_map(|pass| &pass.subject.names)
+            .map(|(resource, name)| (*resource, name.as_str()))
     }
 
     /// Returns true if verdicts depend on the response, or belong into it.
@@ -78,3 +83,7 @@ impl Forwarded<'_> {
         self.refused.is_some() || !self.sequences.is_empty() || !self.enlarged.is_empty()
     }
 }
+
+/// The times that a ListOffsets request asks for, as far as they precede the move of their topics.
+#[derive(Default)]
+pub(crate) struct Searches(pub(crate) BTreeMap<Partition, i64>);

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use verbatim_client::cluster::Broker;
 use verbatim_net::client::{ClientError, Security};
 use verbatim_switch::KeyType;
 
 use super::expected::{Expected, Queue};
 use super::{Upstream, closed};
-use crate::detours;
+use crate::config::Role;
 use crate::leaders::Leaders;
 
 /// The time after which one of several connections is closed. Its broker would do so later, and thus end all of them.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(60);
 const COORDINATORS_MAX: usize = 256;
 
 /// A group or a transactional id.
@@ -24,9 +25,9 @@ pub(crate) type Coordinated = (KeyType, String);
 pub(crate) struct Pool<'a> {
     /// The broker that the client has chosen.
     pub(crate) home: Broker,
-    /// The time that its writes may still wait for detours.
-    pub(crate) patience: Duration,
+
     pub(crate) leaders: Leaders,
+    role: Role,
     security: Security,
     greeting: Option<Bytes>,
     queue: Queue<'a>,
@@ -36,9 +37,22 @@ pub(crate) struct Pool<'a> {
 }
 
 impl<'a> Pool<'a> {
-    pub(crate) fn new(home: Broker, security: Security, greeting: Option<Bytes>, queue: Queue<'a>) -> Self {
-        let (leaders, open, coordinators) = Default::default();
-        Self { home, patience: detours::PATIENCE, leaders, security, greeting, queue, open, coordinators }
+    pub(crate) fn new(
+        (role, home): (Role, Broker),
+        security: Security,
+        greeting: Option<Bytes>,
+        queue: Queue<'a>,
+    ) -> Self {
+        Self {
+            home,
+            leaders: Leaders::default(),
+            role,
+            security,
+            greeting,
+            queue,
+            open: BTreeMap::new(),
+            coordinators: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn set_security(&mut self, security: Security) {
@@ -50,12 +64,12 @@ impl<'a> Pool<'a> {
     pub(crate) async fn to(&mut self, broker: &Broker) -> Result<&mut Upstream<'a>, ClientError> {
         if !self.open.contains_key(&broker.id) {
             let opened = Upstream::open(
-                broker.clone(),
+                (self.role, broker.clone()),
                 self.security.clone(),
                 self.greeting.clone(),
                 self.queue.clone(),
             );
-            self.open.insert(broker.id, Box::pin(opened).await?);
+            self.open.insert(broker.id, Box::pin(opened).await?.attach().await?);
         }
         self.open.get_mut(&broker.id).ok_or_else(|| closed("by the gateway"))
     }
@@ -64,20 +78,14 @@ impl<'a> Pool<'a> {
         self.to(&self.home.clone()).await
     }
 
-    /// Forwards the parts of a request, each to the broker with its id. All but the client's own must be connected.
-    pub(crate) async fn send(
-        &mut self,
-        parts: Vec<(i32, impl Buf)>,
-        expected: Expected<'a>,
-    ) -> Result<(), ClientError> {
-        for (node, _) in &parts {
-            self.connected(*node).await?.prepare().await?;
-        }
-        self.queue.send(expected).await.map_err(closed)?;
-        for (node, frame) in parts {
-            self.connected(node).await?.write(frame).await?;
-        }
-        Ok(())
+    /// Renews the session at a broker. All but the client's own must be connected.
+    pub(crate) async fn prepare(&mut self, node: i32) -> Result<(), ClientError> {
+        self.connected(node).await?.prepare().await
+    }
+
+    /// Forwards a request whose response has been announced since [`Self::prepare`].
+    pub(crate) async fn write(&mut self, node: i32, frame: impl Buf) -> Result<(), ClientError> {
+        self.connected(node).await?.write(frame).await
     }
 
     async fn connected(&mut self, node: i32) -> Result<&mut Upstream<'a>, ClientError> {
@@ -106,19 +114,22 @@ impl<'a> Pool<'a> {
         self.coordinators.insert(of, broker);
     }
 
-    /// Closes the connections that are no longer used, once their requests are answered.
-    pub(crate) async fn retire_idle(&mut self) {
-        let Some(last) = self.open.values().map(|upstream| upstream.used).max() else { return };
+    pub(crate) fn last_use(&self) -> Option<Instant> {
+        self.open.values().map(|upstream| upstream.used).max()
+    }
+
+    /// Closes the connections that were idle at this time, once their requests are answered.
+    pub(crate) async fn retire_idle(&mut self, last: Instant) {
         let idle = self.open.extract_if(.., |_, upstream| upstream.used + IDLE_MAX < last);
         for (node, upstream) in Vec::from_iter(idle) {
-            _ = self.queue.send(Expected::Retired(node, upstream.writer)).await;
+            _ = self.queue.send(Expected::Retired((self.role, node), upstream.writer)).await;
         }
     }
 
     /// Does the same for all.
     pub(crate) async fn retire(self) {
         for (node, upstream) in self.open {
-            _ = self.queue.send(Expected::Retired(node, upstream.writer)).await;
+            _ = self.queue.send(Expected::Retired((self.role, node), upstream.writer)).await;
         }
     }
 

@@ -207,6 +207,24 @@ impl Copies {
         })
     }
 
+    /// Returns those of these names under which a mirror has meant to create a copy, each with the id of its source.
+    #[doc(hidden)]
+    pub fn intended<'a>(
+        &'a self,
+        topics: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Uuid>, ClusterError>> {
+        Box::pin(async move {
+            let mut all = BTreeMap::new();
+            if !topics.is_empty() && self.claims.has_state_topic().await? {
+                self.claims.store.sync().await?;
+                for topic in topics {
+                    all.extend(self.claims.store.intent(topic)?.map(|source| ((*topic).to_owned(), source)));
+                }
+            }
+            Ok(all)
+        })
+    }
+
     /// Stores the offsets up to which the partitions of copies were compared with their source.
     ///
     /// # Errors

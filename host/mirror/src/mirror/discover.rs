@@ -8,7 +8,7 @@ use super::config::MirrorConfig;
 use super::error::MirrorError;
 use super::target::Target;
 use crate::configs::is_copy;
-use crate::direct::{Copies, STATE_TOPIC};
+use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Selection, unmatched};
@@ -52,6 +52,9 @@ pub(super) async fn discover(
     let (mut wanted, mut paused): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|topic| selected.topics.contains(&topic.name) || is_known(&topic.name));
     paused.retain(|topic| selected.paused.contains(&topic.name));
+    let owned =
+        DirectConfig::owned_by_target(config.target_config.direct()).await.map_err(MirrorError::Source)?;
+    wanted.retain(|topic| !owned.topics.contains(&topic.name));
     if names.contains(STATE_TOPIC) {
         let new: Vec<&str> =
             wanted.iter().map(|topic| topic.name.as_str()).filter(|name| !is_known(name)).collect();

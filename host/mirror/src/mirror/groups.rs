@@ -14,7 +14,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) use copies::{CommitLimit, Copies};
+use decide::{Decision, GroupSyncState};
 use futures_util::future::OptionFuture;
+use retention::Retention;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use verbatim_client::cluster::Cluster;
@@ -24,14 +27,12 @@ use super::config::MirrorConfig;
 use super::context::MirrorContext;
 use super::state::GroupStatus;
 use crate::backoff::BACKOFF;
+use crate::direct::DirectConfig;
 use crate::groups::{AtSource, AtTarget, Listing, client};
 use crate::inventory::{Item, Kind, State};
 use crate::mirror::status::NoteKind;
 use crate::selection::{Patterns, unmatched};
 use crate::verify::Both;
-pub(super) use copies::{CommitLimit, Copies};
-use decide::{Decision, GroupSyncState};
-use retention::Retention;
 
 /// The interval between two rounds, and the time before the first one of a mirror without `once`.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -58,8 +59,9 @@ struct Groups {
     retention: Retention,
     /// The patterns that no round has matched.
     never_matched: Option<Vec<String>>,
-    /// True for direct copies. A consumer would take a leader epoch of the source for a truncation there.
-    drops_epochs: bool,
+    /// The groups that waves have moved to the target.
+    moved: BTreeSet<String>,
+    direct: Option<DirectConfig>,
 }
 
 impl OffsetSync {
@@ -173,7 +175,8 @@ impl Groups {
             memories: BTreeMap::new(),
             retention: Retention::default(),
             never_matched: None,
-            drops_epochs: config.target_config.direct().is_some(),
+            moved: BTreeSet::new(),
+            direct: config.target_config.direct().cloned(),
         }
     }
 
@@ -181,7 +184,15 @@ impl Groups {
         let known: BTreeSet<String> = self.memories.keys().cloned().collect();
         let mut source =
             AtSource::read(&self.source, &Listing::of(&self.target).await, &self.patterns, &known).await;
-        for found in source.groups.values_mut().flatten().filter(|_| self.drops_epochs) {
+        match DirectConfig::owned_by_target(self.direct.as_ref()).await {
+            Ok(owned) => {
+                source.groups.retain(|group, _| !owned.groups.contains(group));
+                self.moved = owned.groups;
+            }
+            Err(error) => source.groups.values_mut().for_each(|found| *found = Err(error.clone())),
+        }
+        // At a direct copy, a consumer would take a leader epoch of the source for a truncation.
+        for found in source.groups.values_mut().flatten().filter(|_| self.direct.is_some()) {
             found.offsets.values_mut().for_each(|commit| commit.leader_epoch = -1);
         }
         for (group, found) in &source.groups {
@@ -240,7 +251,8 @@ impl Groups {
     ) -> (Vec<Item>, Vec<GroupStatus>) {
         let present: BTreeSet<&str> = decisions.iter().map(|decision| decision.group.as_str()).collect();
         self.memories.retain(|group, _| present.contains(group.as_str()));
-        let mut patterns = self.patterns.unmatched(present.iter().copied());
+        let mut patterns =
+            self.patterns.unmatched(present.iter().copied().chain(self.moved.iter().map(String::as_str)));
         patterns.retain(|pattern| {
             !once || self.never_matched.as_ref().is_none_or(|before| before.contains(pattern))
         });

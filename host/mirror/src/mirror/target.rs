@@ -3,6 +3,7 @@
 mod admin;
 mod creation;
 mod direct;
+mod placeholders;
 mod topic_sync;
 mod writers;
 
@@ -19,6 +20,7 @@ use crate::verify::Both;
 use admin::{Admin, NewCopy};
 pub(super) use creation::{Missing, fitting};
 pub(super) use direct::{DirectTarget, of_target};
+pub use placeholders::create_placeholders;
 pub(super) use topic_sync::{Copies, TopicSync, count, is_promoted};
 pub(super) use writers::Writers;
 

@@ -244,6 +244,13 @@ impl Protection {
         self.tls.as_ref()?.validity()
     }
 
+    /// Returns true if that certificate is valid for a host name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_name(&self, host: &str) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.has_name(host))
+    }
+
     /// Reads the users of PLAIN and the certificate again.
     #[doc(hidden)]
     pub fn refresh(&self) -> Result<(), PropertyError> {

@@ -62,6 +62,10 @@ impl Identities {
         Validity::of(&self.0.first()?.cert)
     }
 
+    pub(crate) fn certificate(&self) -> Option<CertificateDer<'static>> {
+        self.0.first()?.cert.first().cloned()
+    }
+
     fn signing_with(&self, schemes: &[SignatureScheme]) -> impl Iterator<Item = &Arc<CertifiedKey>> {
         self.0.iter().filter(|one| one.key.choose_scheme(schemes).is_some())
     }

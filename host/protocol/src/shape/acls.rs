@@ -6,7 +6,7 @@ use super::{Field, I8, I16, I32, Kind, STR, field};
 pub(super) const DESCRIBE_ACLS_REQUEST: &[Field] = &[
     field("resource_type_filter", I8),
     field("resource_name_filter", STR).nullable(),
-    field("pattern_type_filter", I8),
+    field("pattern_type_filter", I8).from(1),
     field("principal_filter", STR).nullable(),
     field("host_filter", STR).nullable(),
     field("operation", I8),
@@ -23,7 +23,7 @@ pub(super) const DESCRIBE_ACLS_RESPONSE: &[Field] = &[
 const ACLS_OF_RESOURCE: &[Field] = &[
     field("resource_type", I8),
     field("resource_name", STR),
-    field("pattern_type", I8),
+    field("pattern_type", I8).from(1),
     field("acls", Kind::Array(&Kind::Struct(ACL_DESCRIPTION))),
 ];
 
@@ -35,7 +35,7 @@ pub(super) const CREATE_ACLS_REQUEST: &[Field] = &[field("creations", Kind::Arra
 const ACL: &[Field] = &[
     field("resource_type", I8),
     field("resource_name", STR),
-    field("resource_pattern_type", I8),
+    field("resource_pattern_type", I8).from(1),
     field("principal", STR),
     field("host", STR),
     field("operation", I8),
@@ -67,7 +67,7 @@ const MATCHING_ACL: &[Field] = &[
     field("error_message", STR).nullable(),
     field("resource_type", I8),
     field("resource_name", STR),
-    field("pattern_type", I8),
+    field("pattern_type", I8).from(1),
     field("principal", STR),
     field("host", STR),
     field("operation", I8),

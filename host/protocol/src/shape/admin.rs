@@ -5,7 +5,7 @@ use super::{BOOL, Field, I8, I16, I32, I32S, Kind, STR, STRS, UUID, field};
 pub(super) const CREATE_TOPICS_REQUEST: &[Field] = &[
     field("topics", Kind::Array(&Kind::Struct(CREATABLE_TOPIC))),
     field("timeout_ms", I32),
-    field("validate_only", BOOL),
+    field("validate_only", BOOL).from(1),
 ];
 
 const CREATABLE_TOPIC: &[Field] = &[
@@ -21,13 +21,13 @@ const REPLICA_ASSIGNMENT: &[Field] = &[field("partition_index", I32), field("bro
 const NAME_AND_VALUE: &[Field] = &[field("name", STR), field("value", STR).nullable()];
 
 pub(super) const CREATE_TOPICS_RESPONSE: &[Field] =
-    &[field("throttle_time_ms", I32), field("topics", Kind::Array(&Kind::Struct(CREATED_TOPIC)))];
+    &[field("throttle_time_ms", I32).from(2), field("topics", Kind::Array(&Kind::Struct(CREATED_TOPIC)))];
 
 const CREATED_TOPIC: &[Field] = &[
     field("name", STR),
     field("topic_id", UUID).from(7),
     field("error_code", I16),
-    field("error_message", STR).nullable(),
+    field("error_message", STR).from(1).nullable(),
     field("num_partitions", I32).from(5),
     field("replication_factor", I16).from(5),
     field("configs", Kind::Array(&Kind::Struct(CREATED_CONFIG))).from(5).nullable(),

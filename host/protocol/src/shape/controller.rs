@@ -1,6 +1,6 @@
 //! Shapes of the APIs that a member of a cluster sends to controllers and brokers.
 
-use super::{BOOL, BYTES, Field, I8, I16, I32, I32S, I64, Kind, STR, UUID, field};
+use super::{BOOL, BYTES, Field, I8, I16, I32, I32S, I64, Kind, Message, STR, UUID, field};
 
 const UUIDS: Kind = Kind::Array(&UUID);
 
@@ -58,6 +58,38 @@ const ALTER_PARTITION_REASSIGNMENTS_REASSIGNABLE_TOPIC_RESPONSE: &[Field] = &[
 
 const ALTER_PARTITION_REASSIGNMENTS_REASSIGNABLE_PARTITION_RESPONSE: &[Field] =
     &[field("partition_index", I32), field("error_code", I16), field("error_message", STR).nullable()];
+
+pub(super) const LIST_PARTITION_REASSIGNMENTS: i16 = 46;
+
+pub(super) const LIST_REASSIGNMENTS: Message = Message {
+    flexible_from: 0,
+    fields: &[
+        field("timeout_ms", I32),
+        field("topics", Kind::Array(&Kind::Struct(TOPIC_TO_LIST))).nullable(),
+    ],
+};
+
+const TOPIC_TO_LIST: &[Field] = &[field("name", STR), field("partition_indexes", I32S)];
+
+pub(super) const REASSIGNMENTS: Message = Message {
+    flexible_from: 0,
+    fields: &[
+        field("throttle_time_ms", I32),
+        field("error_code", I16),
+        field("error_message", STR).nullable(),
+        field("topics", Kind::Array(&Kind::Struct(REASSIGNED_TOPIC))),
+    ],
+};
+
+const REASSIGNED_TOPIC: &[Field] =
+    &[field("name", STR), field("partitions", Kind::Array(&Kind::Struct(REASSIGNMENT)))];
+
+const REASSIGNMENT: &[Field] = &[
+    field("partition_index", I32),
+    field("replicas", I32S),
+    field("adding_replicas", I32S),
+    field("removing_replicas", I32S),
+];
 
 pub(super) const DESCRIBE_QUORUM_REQUEST: &[Field] =
     &[field("topics", Kind::Array(&Kind::Struct(DESCRIBE_QUORUM_TOPIC_DATA)))];

@@ -1,14 +1,17 @@
 //! Reads and changes the fields of a frame by their names, without decoding it. Many APIs have fields of the same name and meaning.
 
+mod items;
+
 use std::ops::Range;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
+pub use self::items::Item;
 pub use super::walk::scan::{Scan, Scanned};
 use super::walk::{Places, places};
 use super::{
-    Limits, Message, REQUEST_HEADER, RESPONSE_HEADER, ShapeError, consumer_groups as groups, transactions,
-    walk, write,
+    Limits, Message, REQUEST_HEADER, RESPONSE_HEADER, ShapeError, consumer_groups as groups, controller,
+    transactions, walk, write,
 };
 use crate::ApiKey;
 
@@ -26,6 +29,10 @@ impl Shapes {
             transactions::ADD_OFFSETS_TO_TXN => (transactions::ADD_OFFSETS, transactions::ENDED),
             transactions::END_TXN => (transactions::END, transactions::ENDED),
             transactions::TXN_OFFSET_COMMIT => (transactions::COMMIT_OFFSETS, transactions::ADDED),
+            transactions::DESCRIBE_TRANSACTIONS => (transactions::DESCRIBE, transactions::DESCRIBED),
+            controller::LIST_PARTITION_REASSIGNMENTS => {
+                (controller::LIST_REASSIGNMENTS, controller::REASSIGNMENTS)
+            }
             groups::CONSUMER_GROUP_HEARTBEAT => (groups::HEARTBEAT, groups::HEARTBEAT_RESPONSE),
             groups::CONSUMER_GROUP_DESCRIBE => (groups::DESCRIBE, groups::DESCRIBED),
             _ => ApiKey::from_number(key).map(|key| (super::request(key), super::response(key)))?,
@@ -144,6 +151,16 @@ impl Fields {
         }
     }
 
+    /// Changes the elements of arrays of 32-bit numbers.
+    pub fn change_lists(&mut self, names: &[&str], mut change: impl FnMut(i32) -> i32) {
+        for (name, place) in self.places(names) {
+            let start = place.start + self.value(name, place.clone()).length_bytes(size_of::<i32>());
+            for number in self.frame.get_mut(start..place.end).unwrap_or_default().as_chunks_mut().0 {
+                *number = change(i32::from_be_bytes(*number)).to_be_bytes();
+            }
+        }
+    }
+
     pub fn change_uuids(&mut self, name: &str, mut change: impl FnMut(u128) -> u128) {
         for (_, place) in self.places(&[name]) {
             if let Some(id) = self.frame.get_mut(place).and_then(|field| field.first_chunk_mut()) {
@@ -178,6 +195,11 @@ impl Fields {
     pub fn replace_body(&mut self, body: &impl kafka_protocol::protocol::Encodable) -> Result<(), String> {
         self.frame.truncate(self.body);
         body.encode(&mut self.frame, self.version).map_err(|error| error.to_string())
+    }
+
+    /// Returns the size of the frame.
+    pub fn bytes(&self) -> usize {
+        self.frame.len()
     }
 
     pub fn into_frame(self) -> Bytes {

@@ -1,6 +1,6 @@
 //! Shapes of the APIs of transaction coordinators, in the versions that clients use.
 
-use super::{BOOL, Field, I16, I32, I32S, I64, Kind, Message, STR, field};
+use super::{BOOL, Field, I16, I32, I32S, I64, Kind, Message, STR, STRS, field};
 
 pub const ADD_PARTITIONS_TO_TXN: i16 = 24;
 pub const ADD_OFFSETS_TO_TXN: i16 = 25;
@@ -62,6 +62,9 @@ const OFFSET: &[Field] = &[
     field("committed_leader_epoch", I32).from(2),
     field("committed_metadata", STR).nullable(),
 ];
+
+pub(super) const DESCRIBE: Message =
+    Message { flexible_from: 0, fields: &[field("transactional_ids", STRS)] };
 
 pub const DESCRIBED: Message = Message {
     flexible_from: 0,

@@ -61,6 +61,31 @@ pub(super) fn places(
     Ok(Walker { wanted, ..Walker::new(message, version, body) }.run(message)?.places)
 }
 
+/// An array at the top of a message.
+pub(super) struct Array {
+    /// Includes its count.
+    pub(super) place: Range<usize>,
+    pub(super) kind: Kind,
+    pub(super) elements: Vec<Range<usize>>,
+}
+
+/// Returns the first such array with one of these names, unless it is null.
+pub(super) fn array(message: Message, version: i16, body: &[u8], names: &[&str]) -> Option<Array> {
+    let mut walker = Walker::new(message, version, body);
+    for field in message.fields.iter().filter(|field| field.tag.is_none() && field.exists(version)) {
+        if let Kind::Array(&kind) = field.kind
+            && names.contains(&field.name)
+        {
+            let start = walker.at();
+            let count = walker.length(walker.flexible, Walker::i32, true).ok()??;
+            let elements = (0..count).map(|_| walker.named("", kind, false).ok()).collect::<Option<_>>()?;
+            return Some(Array { place: start..walker.at(), kind, elements });
+        }
+        walker.value(field.kind, true).ok()?;
+    }
+    None
+}
+
 struct Walker<'a> {
     rest: &'a [u8],
     total: usize,

@@ -17,7 +17,7 @@ pub(crate) enum Role {
     First,
     Second,
     Visitor,
-    /// A producer that the gateways have not seen, and that writes to a topic when its wave moves or has moved.
+    /// A producer without retries, which writes only when its topic moves or has moved.
     Stranger,
 }
 
@@ -26,6 +26,10 @@ pub(crate) enum Role {
 pub(crate) enum Effect {
     RefusedWrite {
         values: Vec<String>,
+    },
+    Append {
+        topic: String,
+        text: String,
     },
     /// A change that is judged by its final result.
     Other(String),
@@ -55,12 +59,12 @@ impl Role {
         Self::ALL.into_iter().find(|role| role.name() == client_id)
     }
 
-    /// Returns the only topic to which it writes in a migration in waves.
+    /// Returns the only topic to which it writes in a migration in waves. The idempotent producer writes to all.
     pub(crate) const fn topic(self) -> Option<&'static str> {
         match self {
-            Self::Idempotent | Self::Stranger => Some("orders"),
+            Self::Stranger => Some("orders"),
             Self::Transactional | Self::Unacknowledged => Some("payments"),
-            Self::First | Self::Second | Self::Visitor => None,
+            Self::Idempotent | Self::First | Self::Second | Self::Visitor => None,
         }
     }
 

@@ -80,7 +80,10 @@ impl Cluster {
             Ok(offset) if offset < end => {}
             Ok(offset) => self.note_effect(
                 context,
-                Effect::Other(format!("appends {values:?} to {partition} at {offset}")),
+                Effect::Append {
+                    topic: partition.topic.clone(),
+                    text: format!("appends {values:?} to {partition} at {offset}"),
+                },
             ),
             Err(_) => self.note_effect(context, Effect::RefusedWrite { values }),
         }

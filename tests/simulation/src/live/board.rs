@@ -28,8 +28,7 @@ pub(super) struct Board {
     pub(super) are_resting: bool,
     /// True if a transaction is to hang when the next cut-over begins.
     pub(super) will_hang: bool,
-    /// True if the stranger may write in this part of the story, and if its topic is leaving or has left its cluster.
-    pub(super) may_stray: bool,
+    /// True if the stranger's topic is leaving or has left the old cluster.
     pub(super) is_tempted: bool,
     /// The number of times that the visitor may still join.
     pub(super) visits: u64,

@@ -131,6 +131,10 @@ impl Client {
                 self.wait_for_retry().await;
                 continue;
             };
+            if response.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_id.0 < 0) {
+                self.wait_for_retry().await;
+                continue;
+            }
             for topic in &response.topics {
                 let name = topic.name.clone().unwrap_or_default();
                 for one in topic.partitions.iter().filter(|_| TOPICS.contains(&name.as_str())) {

@@ -15,7 +15,8 @@ use crate::world::{Event, World};
 /// The time in which the group of the mirrors drops a member that has gone.
 const SESSION: Ms = 10_000;
 
-pub(crate) async fn run(config: MirrorConfig, handle: Arc<Handle>) -> Exit {
+pub(crate) async fn run(mut config: MirrorConfig, handle: Arc<Handle>) -> Exit {
+    verbatim_switch::respect_waves(&mut config);
     let mut mirror = Mirror::start(config);
     tokio::select! {
         biased;

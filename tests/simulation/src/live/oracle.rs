@@ -43,15 +43,15 @@ pub(super) struct Route {
 
 #[derive(Debug, Default, Clone, Deserialize)]
 struct Attempt {
-    party: Option<Party>,
+    party: Option<MovingSet>,
     topics: Vec<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Party {
-    Only(Vec<String>),
-    AllBut(Vec<String>),
+enum MovingSet {
+    Wave { applications: Vec<String> },
+    Rest { applications: Vec<String> },
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -62,13 +62,13 @@ struct Placed {
 impl Route {
     fn read(json: &str) -> Self {
         let mut value: Value = serde_json::from_str(json).unwrap();
-        serde_json::from_value(value.get_mut("in_waves").map(Value::take).unwrap_or(value)).unwrap()
+        serde_json::from_value(value.get_mut("by_owner").map(Value::take).unwrap_or(value)).unwrap()
     }
 
     fn moves(&self, role: Role) -> bool {
         match &self.attempt.party {
-            Some(Party::Only(names)) => names.contains(&role.name()),
-            Some(Party::AllBut(names)) => !names.contains(&role.name()),
+            Some(MovingSet::Wave { applications: names }) => names.contains(&role.name()),
+            Some(MovingSet::Rest { applications: names }) => !names.contains(&role.name()),
             None => true,
         }
     }
@@ -132,24 +132,22 @@ impl World {
         self.ledgers.values_mut().for_each(|ledger| ledger.used_at = ledger.home);
     }
 
-    /// Returns true if each topic is writable in the cluster of its writers, and can reach that of its readers.
+    /// Returns true if each topic is in the cluster of its wave.
     fn are_clients_with_their_topics(&self) -> bool {
         if !self.scenario.has_waves {
             return self.is_home_of_all(self.live.route_side());
         }
-        let has_topic = |role: Role| role == Role::Stranger || self.belongs(role, self.live.side_of(role));
-        Role::ALL.into_iter().all(has_topic)
-            && (self.live.side_of(Role::First) == Side::New || self.is_home_of_all(Side::Old))
+        Role::ALL
+            .into_iter()
+            .all(|role| role.topic().is_none_or(|name| self.ledgers[name].home == self.live.side_of(role)))
     }
 
-    /// Returns true if a client may change this cluster.
-    pub(crate) fn belongs(&self, role: Role, side: Side) -> bool {
-        match self.scenario.has_waves {
-            true => {
-                self.live.side_of(role) == side
-                    && role.topic().is_none_or(|name| self.ledgers[name].home == side)
-            }
-            false => self.is_home_of_all(side),
+    /// Returns true if a client may write to this topic in this cluster, or else to its group or transaction.
+    pub(crate) fn belongs(&self, role: Role, topic: Option<&str>, side: Side) -> bool {
+        match topic {
+            _ if !self.scenario.has_waves => self.is_home_of_all(side),
+            Some(topic) => self.ledgers[topic].home == side,
+            None => self.live.side_of(role) == side,
         }
     }
 
@@ -163,8 +161,7 @@ impl World {
         let (route, topic) = (&self.live.routes[Side::Old], Role::Stranger.topic().unwrap());
         let is_leaving =
             route.stage == Stage::Promoting && route.attempt.topics.iter().any(|one| one == topic);
-        let is_tempted = self.live.side_of(Role::Stranger) == Side::Old
-            && (is_leaving || self.ledgers[topic].home == Side::New);
+        let is_tempted = is_leaving || self.ledgers[topic].home == Side::New;
         board(|board| board.is_tempted = is_tempted);
     }
 
@@ -208,7 +205,7 @@ impl World {
         if process.gateway.look(is_open) != Some(true)
             && process.undisturbed_for().min(now() - self.live.held) > limit
         {
-            let state = process.gateway.look(|gateway| (gateway.gate.stage(), gateway.troubles()));
+            let state = process.gateway.look(|gateway| (gateway.gate.stage(), gateway.task_errors()));
             self.journal.report(Violation::LongHold, format!("p{id} remains {state:?}"));
         }
     }
@@ -257,10 +254,10 @@ impl World {
         let is_at_home = |gateway: &Participant| {
             let eras = gateway.gate.eras();
             let has_side = |role: Role| {
-                let is_second = eras.of(&role.name()).map(|era| gateway.is_second(era));
-                is_second == Some(self.live.side_of(role) == Side::New)
+                gateway.is_second(eras.of_application(&role.name())) == (self.live.side_of(role) == Side::New)
             };
             is_open(gateway)
+                && eras.failure.is_none()
                 && eras.latest() == self.live.era
                 && Role::ALL.into_iter().all(has_side)
                 && self.are_clients_with_their_topics()

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use verbatim_admin::migration::{WaveChoice, WaveMember};
 
-use super::board::board;
 use crate::applications::TOPICS;
 use crate::faults::{Signal, Strike};
 use crate::kafka::Side;
@@ -27,24 +26,27 @@ const READERS: [Role; 3] = [Role::First, Role::Second, Role::Visitor];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wave {
     Readers,
-    /// The writers of a topic. The flag is true if the stranger has become one of them.
-    Orders(bool),
+    Orders,
     Payments,
     ReadersAndPayments,
     Rest,
     /// The waves from this number on return.
     Back(usize),
+    /// This wave returns alone.
+    Return(&'static Self),
 }
 
 /// The steps of a migration. The commands of one step run at the same time.
-const PLANS: [&[&[Wave]]; 6] = {
+const PLANS: [&[&[Wave]]; 8] = {
     use Wave::{Orders, Payments, Readers, ReadersAndPayments, Rest};
     [
-        &[&[Readers], &[Orders(false)], &[Payments], &[Rest]],
-        &[&[Readers], &[Orders(false), Payments], &[Rest]],
-        &[&[Readers, Orders(false)], &[Rest]],
-        &[&[Readers], &[Payments, Rest]],
-        &[&[ReadersAndPayments], &[Orders(false)], &[Rest]],
+        &[&[Readers], &[Orders], &[Payments], &[Rest]],
+        &[&[Orders], &[Payments], &[Readers], &[Rest]],
+        &[&[Payments], &[Orders, Readers], &[Rest]],
+        &[&[Readers, Orders], &[Rest]],
+        &[&[Orders], &[Payments, Rest]],
+        &[&[Orders], &[ReadersAndPayments], &[Rest]],
+        &[&[Payments], &[Rest]],
         &[&[Readers], &[Rest]],
     ]
 };
@@ -53,12 +55,16 @@ impl Wave {
     fn roles(self) -> Vec<Role> {
         match self {
             Self::Readers => READERS.into(),
-            Self::Orders(false) => vec![Role::Idempotent],
-            Self::Orders(true) => vec![Role::Idempotent, Role::Stranger],
+            Self::Orders => vec![Role::Stranger],
+            Self::Return(wave) => wave.roles(),
             Self::Payments => vec![Role::Transactional, Role::Unacknowledged],
             Self::ReadersAndPayments => [Self::Readers.roles(), Self::Payments.roles()].concat(),
             Self::Rest | Self::Back(_) => Role::ALL.into(),
         }
+    }
+
+    const fn is_return(self) -> bool {
+        matches!(self, Self::Back(_) | Self::Return(_))
     }
 
     pub(crate) fn choice(self) -> Option<WaveChoice> {
@@ -84,9 +90,15 @@ impl World {
             } else if returns > 0 && self.random.one_in(2) {
                 let (latest, is_complete) = (self.live.ahead.len(), self.has_arrived(Wave::Rest));
                 let number = if self.random.one_in(4) { 1 + self.random.index(latest) } else { latest };
+                let moved =
+                    Vec::from_iter(plan.iter().copied().flatten().filter(|wave| self.has_arrived(**wave)));
+                let back = match is_complete || self.random.one_in(2) {
+                    true => Wave::Back(number),
+                    false => Wave::Return(pick(&mut self.random, &moved)),
+                };
                 returns -= 1;
                 // After that, the topics are no copies, and a new migration would have to continue them.
-                if !self.take_step(&[Wave::Back(number)]) || is_complete && number == 1 {
+                if !self.take_step(&[back]) || is_complete && number == 1 {
                     break;
                 }
             }
@@ -98,7 +110,7 @@ impl World {
         }
     }
 
-    /// Kills a return before it has made its topics copies again. No other wave may move until it is repeated.
+    /// Kills a return before it has made its topics copies again. Another wave moves, and then this one.
     pub(crate) fn interrupt_return(&mut self) {
         self.pass(OBSERVATION);
         if ![Wave::Readers, Wave::Payments].into_iter().all(|wave| self.move_calmly(wave)) {
@@ -110,15 +122,7 @@ impl World {
         self.signal(id, Signal::Kill);
         self.pass(OBSERVATION);
         self.source = Side::Old;
-        let id = self.launch_wave(Wave::Orders(false));
-        self.await_all();
-        let exit = &self.processes[id].exit;
-        if !matches!(exit, Some(Exit::Failure(text)) if text.contains("first repeat it, with --back --wave 2"))
-        {
-            return self.journal.report(Violation::FalseSuccess, format!("p{id} ends with {exit:?}"));
-        }
-        for (source, wave) in [(Side::New, Wave::Back(2)), (Side::Old, Wave::Orders(false))] {
-            self.source = source;
+        for wave in [Wave::Orders, Wave::Payments] {
             if !self.move_calmly(wave) {
                 return self.journal.report(Violation::Refusal, format!("{wave:?} has not moved"));
             }
@@ -130,6 +134,7 @@ impl World {
     pub(crate) fn has_arrived(&self, wave: Wave) -> bool {
         match wave {
             Wave::Back(number) => self.live.ahead.len() < number,
+            Wave::Return(wave) => !self.has_arrived(*wave),
             Wave::Rest => self.live.route_side() == Side::New,
             _ => wave.roles().iter().all(|role| self.live.side_of(*role) == Side::New),
         }
@@ -138,14 +143,12 @@ impl World {
     /// Returns false if the story ends here.
     fn take_step(&mut self, waves: &[Wave]) -> bool {
         self.journal.note(format_args!("the operator moves {waves:?}"));
-        self.source = if matches!(waves, [Wave::Back(_)]) { Side::New } else { Side::Old };
+        self.source = if waves.iter().any(|wave| wave.is_return()) { Side::New } else { Side::Old };
         self.live.step_begun = now();
-        // The last wave takes it along, and could not return while it uses the topic of an earlier one.
-        board(|board| board.may_stray = !waves.contains(&Wave::Rest));
+
         self.disturb_step(waves);
         self.await_all();
         self.failures = 0;
-        board(|board| board.may_stray = false);
         self.calm_gateways();
         self.run_until(PATIENCE, Self::is_undisturbed);
         self.await_all();
@@ -156,7 +159,6 @@ impl World {
         }
         self.wake_commands(false);
         self.judge_rest();
-        board(|board| board.may_stray = true);
         self.check_clients();
         self.can_go_on()
     }
@@ -195,8 +197,6 @@ impl World {
     }
 
     fn launch_wave(&mut self, wave: Wave) -> usize {
-        let wave =
-            if wave == Wave::Orders(false) { Wave::Orders(self.live.has_stranger_written) } else { wave };
         let command = Command { action: Action::Run, source: self.source, timeout: None, wave: Some(wave) };
         let id = self.start(command);
         self.processes[id].confirm();
@@ -205,7 +205,7 @@ impl World {
 
     fn move_calmly(&mut self, wave: Wave) -> bool {
         // Once the last wave has moved, the others have no command of their own.
-        let is_overtaken = !matches!(wave, Wave::Back(_)) && self.has_arrived(Wave::Rest);
+        let is_overtaken = !wave.is_return() && self.has_arrived(Wave::Rest);
         let chosen = if is_overtaken { Wave::Rest } else { wave };
         let mut id = self.launch_wave(chosen);
         self.await_all();
@@ -263,7 +263,7 @@ impl World {
         match wave {
             Wave::Rest => TOPICS.into(),
             // The route shows where their writers are.
-            Wave::Back(_) => BTreeSet::new(),
+            Wave::Back(_) | Wave::Return(_) => BTreeSet::new(),
             _ => wave.roles().iter().filter_map(|role| role.topic()).collect(),
         }
     }

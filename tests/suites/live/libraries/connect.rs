@@ -16,6 +16,7 @@ use verbatim_tests::tools::Tool;
 use verbatim_tests::{BesideLog as _, wait_for};
 
 pub(super) const TOPIC: &str = "lines";
+pub(super) const GROUPS: &str = "group:workers,group:connect-early";
 
 pub(super) struct Connect {
     worker: Worker,
@@ -25,14 +26,24 @@ pub(super) struct Connect {
 
 impl Connect {
     pub(super) fn start(tool: &Tool, site: &Plain) -> anyhow::Result<Self> {
-        let settings = format!("{SETTINGS}\nbootstrap.servers={}", site.gateway.bootstrap());
-        let worker = Worker::start(tool, site.active(), TempDir::new()?, &settings)?;
+        let worker = start_worker(tool, site, TempDir::new()?)?;
         let connect =
             Self { input: File::create(worker.folder().join("input"))?, worker, lines: AtomicUsize::new(0) };
         let source = json!({"connector.class": "FileStreamSource", "file": "input", "topic": TOPIC});
         connect.worker.request("PUT", "/connectors/source/config", &source)?;
         connect.feed()?;
         connect.add_sink("early").map(|()| connect)
+    }
+
+    pub(super) fn restart(mut self, tool: &Tool, site: &Plain) -> anyhow::Result<Self> {
+        self.wait_for_sink("early")?;
+        self.worker.stop()?;
+        let folder = TempDir::new()?;
+        for name in ["input", "early"] {
+            fs::rename(self.worker.folder().join(name), folder.path().join(name))?;
+        }
+        self.worker = start_worker(tool, site, folder)?;
+        self.feed().and_then(|()| self.wait_for_sink("early")).map(|()| self)
     }
 
     pub(super) fn feed_during<T>(&self, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
@@ -70,4 +81,13 @@ impl Connect {
         ensure!(numbers.into_iter().eq(0..count), "the sink {name} does not have each line once: {read:?}");
         Ok(())
     }
+}
+
+fn start_worker(tool: &Tool, site: &Plain, folder: TempDir) -> anyhow::Result<Worker> {
+    Worker::start(
+        tool,
+        site.active(),
+        folder,
+        &format!("{SETTINGS}\nbootstrap.servers={}", site.gateway.bootstrap()),
+    )
 }

@@ -8,7 +8,7 @@ use crate::{bench, wait_for};
 use anyhow::{Context as _, bail, ensure};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver};
 
@@ -34,22 +34,30 @@ pub struct Pipeline {
 
 impl Pipeline {
     /// Creates the topics `limited-NAME` in a cluster, and starts the applications with this address.
-    pub fn start(cluster: &Kafka, bootstrap: &str, has_logins: bool, folder: &Path) -> anyhow::Result<Self> {
-        Self::launch(
-            cluster,
-            "limited-",
-            format!("{bootstrap} limited- {has_logins} {} {INTERVAL_MS}", i32::MAX),
-            folder,
-        )
+    /// With the variables of TLS, they log in.
+    pub fn start(
+        cluster: &Kafka,
+        bootstrap: &str,
+        tls: &[(&str, PathBuf)],
+        folder: &Path,
+    ) -> anyhow::Result<Self> {
+        let arguments = format!("{bootstrap} limited- {} {} {INTERVAL_MS}", !tls.is_empty(), i32::MAX);
+        Self::launch(cluster, "limited-", arguments, tls, folder)
     }
 
-    fn launch(cluster: &Kafka, prefix: &str, arguments: String, folder: &Path) -> anyhow::Result<Self> {
+    fn launch(
+        cluster: &Kafka,
+        prefix: &str,
+        arguments: String,
+        tls: &[(&str, PathBuf)],
+        folder: &Path,
+    ) -> anyhow::Result<Self> {
         let client = bench::client(cluster)?;
         TOPICS
             .iter()
             .try_for_each(|topic| client.create_topic(&format!("{prefix}{topic}"), PARTITIONS, &[]))?;
         let mut command = programs::java("Pipeline")?;
-        command.args(arguments.split(' ')).current_dir(folder);
+        command.args(arguments.split(' ')).envs(tls.iter().cloned()).current_dir(folder);
         command.stderr(File::create(folder.join(format!("{prefix}pipeline.log")))?);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (output, (sender, lines)) =
@@ -75,7 +83,7 @@ impl Pipeline {
         writeln!(self.process.0.stdin.as_ref().context("no input")?)?;
         self.wait_for_end()?;
         let arguments = format!("{} unmoved- false {} 0", cluster.bootstrap(), self.sent);
-        let mut unmoved = Self::launch(cluster, "unmoved-", arguments, folder)?;
+        let mut unmoved = Self::launch(cluster, "unmoved-", arguments, &[], folder)?;
         unmoved.wait_for_end()?;
         // A repeated record has had the time of a whole run to show.
         self.read_reports()?;

@@ -49,7 +49,8 @@ impl Plain {
         Self::start_timed(Timings::Usual, brokers, distances, settings)
     }
 
-    fn start_timed(
+    /// Does the same with these timings.
+    pub fn start_timed(
         timings: Timings,
         brokers: usize,
         [to_old, to_new]: [Duration; 2],
@@ -96,7 +97,8 @@ impl Plain {
         Migrating::start_until(self.command("--yes")?, step)
     }
 
-    fn command(&self, options: &str) -> anyhow::Result<Command> {
+    /// Returns the command of [`Self::migrate`].
+    pub fn command(&self, options: &str) -> anyhow::Result<Command> {
         let (mut command, [source, target]) = (Command::new(programs::verbatim()?), &self.addresses);
         command.args([
             "migrate", "--direct", "--live", "--source", source, "--target", target, "--topics", ".*",
@@ -109,6 +111,12 @@ impl Plain {
     /// Moves all applications and their groups.
     pub fn switch(&mut self) -> anyhow::Result<Ended> {
         self.end_switch(self.migrate("--groups .* --yes")?)
+    }
+
+    /// Moves or returns the wave that these options name.
+    pub fn move_wave(&self, options: &str) -> anyhow::Result<()> {
+        let ended = self.migrate(&format!("--groups .* --yes {options}"))?.end(0);
+        ended.map(drop).beside("the gateway", || self.gateway.log())
     }
 
     /// Waits until this command has moved the applications.

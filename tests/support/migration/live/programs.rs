@@ -35,7 +35,8 @@ impl Family {
     }
 }
 
-pub(super) fn java(class: &str) -> anyhow::Result<Command> {
+/// Returns the command that runs a class of `tests/tools/live`.
+pub fn java(class: &str) -> anyhow::Result<Command> {
     let mut command = Command::new("java");
     command.args(["-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xlog:disable"]);
     command.args(
@@ -75,7 +76,11 @@ fn compile() -> anyhow::Result<PathBuf> {
         "-Werror",
         "-proc:none",
     ]);
-    javac.arg("-d").arg(&folder).arg("-cp").arg(libraries()).args(["live/Live.java", "live/Pipeline.java"]);
+    javac.arg("-d").arg(&folder).arg("-cp").arg(libraries()).args([
+        "live/Join.java",
+        "live/Live.java",
+        "live/Pipeline.java",
+    ]);
     go.args(["build", "-C", "go", "-buildvcs=false", "-o"]).arg(folder.join("go-live")).arg("./live");
     for mut compiler in [javac, go] {
         run::run(compiler.current_dir(&sources), b"")?.success()?;

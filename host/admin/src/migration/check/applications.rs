@@ -32,8 +32,9 @@ pub(super) async fn check(
     let readers = all
         .iter()
         .filter(|(id, group)| !id.starts_with(RECEIPT_PREFIX) && group.reads(|topic| names.contains(topic)));
+    let is_in_wave = |id: &String| config.part.iter().any(|part| part.movement.groups.contains(id));
     let (groups, mut others): (Vec<_>, Vec<_>) =
-        readers.map(|(id, _)| id.clone()).partition(|id| selected.contains(id));
+        readers.map(|(id, _)| id.clone()).partition(|id| selected.contains(id) || is_in_wave(id));
     let mut moving = all.clone();
     moving.retain(|id, group| selected.contains(id) && group.reads(|topic| pending.contains(topic)));
     let mut lacking = [split(&moving, &names), without_state(config, roles, &all, &moving)].concat();

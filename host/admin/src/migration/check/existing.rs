@@ -130,9 +130,10 @@ fn has_raised_epochs(topic: &Topic) -> bool {
 fn explain(config: &MigrationConfig, kept: &[&str], plan: &mut Plan) {
     let is_unsaved = config.stranded_file.is_none() && plan.stranded.iter().any(|one| one.records != Some(0));
     let save = if is_unsaved { "save the records with --save-stranded FILE, and " } else { "" };
+    let surplus = if plan.stranded.iter().all(|one| one.from == one.to) { "partitions" } else { "offsets" };
     if !kept.is_empty() {
         plan.problems.push(format!(
-            "{}: {} has offsets that {} never got, and cannot be continued; only if applications are to use it again, {save}add --replace {} to delete the topic there and copy it again",
+            "{}: {} has {surplus} that {} never got, and cannot be continued; only if applications are to use it again, {save}add --replace {} to delete the topic there and copy it again",
             all_of(kept),
             plan.target,
             plan.source,
@@ -208,6 +209,9 @@ async fn moved(forward: &Finder, topic: &Topic, to: &str) -> anyhow::Result<Deci
         (true, true) if compared.is_promoted => Ok(Decision::Step(Step::Done)),
         (true, false) => Err(anyhow!(
             "{to} has this topic, but lacks its last records; if it was promoted, --back --dry-run shows them; otherwise, {remedy}"
+        )),
+        _ if topic.copy.is_some() => Err(anyhow!(
+            "{to} has a topic with this name already, which was copied from an earlier one or from another cluster; exclude it, or delete it there if nobody needs its records and commits"
         )),
         _ => Err(anyhow!("{to} has a topic with this name already; exclude it, or {remedy}")),
     }

@@ -22,11 +22,11 @@ const ON_OWN_TOPICS: &[Operation] = &[Create, Read, Write, DescribeConfigs];
 pub(super) async fn compare(
     config: &MigrationConfig,
     clusters: &Clusters,
-    roles: &Roles,
+    (roles, topics): (&Roles, &BTreeSet<String>),
     planned: &BTreeSet<Acl>,
     plan: &mut Plan,
 ) {
-    let topics = plan.names();
+    let topics = BTreeSet::from_iter(topics.iter().map(String::as_str));
     if topics.is_empty() || config.is_standby {
         return;
     }

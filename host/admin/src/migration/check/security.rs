@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use verbatim_client::cluster::Acl;
 use verbatim_mirror::inventory::{Item, Kind, Note, State};
-use verbatim_mirror::mirror::Inspector;
+use verbatim_mirror::mirror::{Inspector, MirrorConfig};
 
 use crate::migration::clusters::{Clusters, named};
 use crate::migration::config::MigrationConfig;
@@ -39,10 +39,7 @@ pub(super) async fn check(
     plan.problems
         .extend(described(&items, |state| !(state.is_success() || state == State::Unknown && is_host_away)));
     plan.notes.extend(described(&items, |state| matches!(state, State::Different | State::Excluded)));
-    for item in items.iter().filter(|item| item.state == State::Planned) {
-        let kind = if item.kind == Kind::Acl { ChangeKind::Acl } else { ChangeKind::Quota };
-        plan.change_target(kind, format!("create {}", entry(item)));
-    }
+    add_changes(&items, plan);
     if moved.len() + standby.len() > 0 {
         let (mut rest, _) = Inspector::security(&mirror, both, &moved, true).await;
         rest.retain(|item| !known.contains(&(item.kind, item.name.clone())));
@@ -55,6 +52,42 @@ pub(super) async fn check(
         ));
     }
     &plan.additions.acls | &late.acls
+}
+
+/// Does the same for the placeholders of a wave, and for all selected groups.
+pub(super) async fn check_wave(
+    whole: &MirrorConfig,
+    Clusters { source, target }: &Clusters,
+    plan: &mut Plan,
+) {
+    let topics = Vec::from_iter(plan.secured.iter().flatten().map(String::as_str));
+    let (items, additions) =
+        Inspector::security(whole, (&source.cluster, &target.cluster), &topics, true).await;
+    let mut with_quotas = whole.clone();
+    (with_quotas.acls, with_quotas.quotas) = (false, true);
+    if !whole.quotas
+        && !Inspector::security(&with_quotas, (&source.cluster, &target.cluster), &topics, true)
+            .await
+            .1
+            .quotas
+            .is_empty()
+    {
+        plan.warn(format!(
+            "{} lacks quotas of {}, so they will not apply to what moves; --quotas copies them",
+            plan.target, plan.source
+        ));
+    }
+    plan.additions = additions;
+    plan.problems.extend(described(&items, |state| !state.is_success()));
+    plan.changes.retain(|change| !matches!(change.kind, ChangeKind::Acl | ChangeKind::Quota));
+    add_changes(&items, plan);
+}
+
+fn add_changes(items: &[Item], plan: &mut Plan) {
+    for item in items.iter().filter(|item| item.state == State::Planned) {
+        let kind = if item.kind == Kind::Acl { ChangeKind::Acl } else { ChangeKind::Quota };
+        plan.change_target(kind, format!("create {}", entry(item)));
+    }
 }
 
 /// Names what the topics that have moved lack, although this run does not copy it.

@@ -13,7 +13,7 @@ fn partition() -> Partition {
 fn group(offset: i64, has_members: bool) -> Groups {
     let commit = GroupOffset { partition: partition(), offset, leader_epoch: -1, metadata: String::new() };
     let offsets = Vec::from_iter((offset >= 0).then_some(commit));
-    [("g".to_owned(), Group { coordinator: 1, has_members, is_used: true, offsets })].into()
+    [("g".to_owned(), Group { coordinator: 1, has_members, is_used: true, is_share: false, offsets })].into()
 }
 
 fn positions(source: Groups, target: Groups) -> Positions {

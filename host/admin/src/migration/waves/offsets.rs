@@ -1,18 +1,18 @@
-//! Copies the committed offsets that a wave has for topics which do not move with it.
+//! Gives the target the committed offsets of a wave's groups, as far as the migration's mirror does not.
 
 use std::collections::BTreeSet;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
-use verbatim_client::cluster::{GroupOffset, Topics};
+use verbatim_client::cluster::{GroupOffset, Partition, Topics};
 use verbatim_mirror::selection::Selection;
 use verbatim_switch::CutOver;
 
-use crate::migration::clusters::{Clusters, patterns};
+use crate::migration::clusters::{Client, Clusters, patterns};
 use crate::migration::config::MigrationConfig;
 use crate::migration::groups::{self, offsets};
 
-/// Works during the hold. An offset may be beyond the end of a copy, because the gateways let its reader wait there.
+/// Works during the hold.
 pub(in crate::migration) async fn copy(
     config: &MigrationConfig,
     clusters: &Clusters,
@@ -29,24 +29,50 @@ pub(in crate::migration) async fn copy(
     );
     let (ours, theirs, listed) =
         (source.with_address(ours)?, target.with_address(theirs)?, target.with_address(listed)?);
-    let listed = listed.iter().map(|topic| (topic.name.as_str(), topic.internal));
-    let topics = Selection::new(&part.whole.topics, &part.whole.exclude).select(listed).topics;
+    let (present, selection) = (
+        BTreeSet::from_iter(listed.into_iter().map(|topic| topic.name)),
+        Selection::new(&part.whole.topics, &part.whole.exclude),
+    );
+    let read = ours
+        .values()
+        .chain(theirs.values())
+        .flat_map(|group| &group.offsets)
+        .map(|one| (one.partition.topic.as_str(), false));
+    let mut topics = &selection.select(BTreeSet::from_iter(read)).topics | &part.movement.target_topics;
+    topics.retain(|topic| present.contains(topic) || !part.movement.target_topics.contains(topic));
     // The migration's own mirror copies these.
     let mirrored = BTreeSet::from_iter(Selection::new(&config.mirror.groups, &[]).names());
-    let commits = Vec::from_iter(ours.iter().filter_map(|(id, group)| {
-        let present = offsets(&theirs, id);
-        let due = group.offsets.iter().filter_map(|one| {
-            let (topic, present) = (&one.partition.topic, present.get(&one.partition).copied().unwrap_or(-1));
-            let is_due = topics.contains(topic) && !(mirrored.contains(id) && moving.contains(topic));
-            (is_due && present != one.offset)
+    let of_consumers = ids.iter().filter(|id| !ours.get(*id).is_some_and(|group| group.is_share));
+    let each = Vec::from_iter(of_consumers.map(|id| {
+        let (wanted, present) = (offsets(&ours, id), offsets(&theirs, id));
+        let is_own =
+            |topic: &String| topics.contains(topic) && !(mirrored.contains(id) && moving.contains(topic));
+        let due = ours.get(id).into_iter().flat_map(|group| &group.offsets).filter_map(|one| {
+            let present = present.get(&one.partition).copied().unwrap_or(-1);
+            (is_own(&one.partition.topic) && present != one.offset)
                 .then(|| (present, GroupOffset { leader_epoch: -1, ..one.clone() }))
         });
-        let due = Vec::from_iter(due);
-        (!due.is_empty()).then_some(async move {
-            let have_arrived = target.with_address(groups::commit(&target.cluster, id, &due).await)?;
-            ensure!(have_arrived, "{} has not accepted all offsets of the group {id}", target.address());
-            Ok(())
-        })
+        // They have been deleted since the target had the group or a copy of it.
+        let deleted =
+            present.keys().copied().filter(|one| topics.contains(&one.topic) && !wanted.contains_key(one));
+        apply(target, id, due.collect(), deleted.cloned().collect())
     }));
-    cut_over.while_held(try_join_all(commits)).await.map(drop)
+    cut_over.while_held(try_join_all(each)).await.map(drop)
+}
+
+async fn apply(
+    target: &Client,
+    id: &str,
+    due: Vec<(i64, GroupOffset)>,
+    deleted: Vec<Partition>,
+) -> anyhow::Result<()> {
+    if !deleted.is_empty() {
+        let node = target.with_address(target.cluster.coordinator(id).await)?;
+        let result = target.with_address(target.cluster.delete_group_offsets(node, id, &deleted).await);
+        result.with_context(|| format!("cannot delete the outdated offsets of the group {id}"))?;
+    }
+    let have_arrived =
+        due.is_empty() || target.with_address(groups::commit(&target.cluster, id, &due).await)?;
+    ensure!(have_arrived, "{} has not accepted all offsets of the group {id}", target.address());
+    Ok(())
 }

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::ensure;
-use verbatim_mirror::selection::Selection;
-use verbatim_switch::{CutOver, Movement, Wish};
+use verbatim_switch::{CutOver, Movement, WaveRequest};
 
-use crate::migration::clusters::{Clusters, named, patterns};
+use crate::migration::clusters::{Clusters, patterns};
 use crate::migration::config::{LiveOptions, MigrationConfig, Part};
 use crate::migration::groups;
 use crate::migration::order::ChosenWave;
@@ -22,30 +21,33 @@ pub(in crate::migration) async fn choose(
 ) -> anyhow::Result<(CutOver, Option<MigrationConfig>)> {
     let whole = &config.mirror;
     let mut cut_over = CutOver::new(&whole.source, &whole.target, options.hold);
-    let wish = Wish {
+    let request = WaveRequest {
         wave: config.wave.as_ref().map(WaveChoice::for_switch),
         is_back: config.is_back,
-        topics: &Selection::new(&whole.topics, &whole.exclude),
-        excluded: &Selection::new(&whole.exclude, &[]),
+        mirror: whole,
     };
-    let Some(movement) = cut_over.choose(&wish).await? else { return Ok((cut_over, None)) };
+    let Some(movement) = cut_over.choose(&request).await? else { return Ok((cut_over, None)) };
     check(config, &movement)?;
-    let source = &clusters.source;
+    let Clusters { source, target } = clusters;
     let mut readers = source.with_address(groups::read(&source.cluster, &whole.groups, false).await)?;
-    readers.retain(|id, group| {
-        !movement.other_groups.contains(id) && group.reads(|topic| movement.topics.contains(topic))
-    });
+    readers.retain(|_, group| group.reads(|topic| movement.topics.contains(topic)));
     let mut own = MigrationConfig { allows_split_groups: true, ..config.clone() };
-    own.mirror.groups = patterns(readers.keys().map(String::as_str));
+    // A mirror respects the target's own commits. Here they are outdated, even if they are higher, so the hold replaces them.
+    let present = target.with_address(groups::read(&target.cluster, &whole.groups, false).await)?;
+    let is_mirrored =
+        |id: &&String| movement.groups.contains(*id) && present.get(*id).is_none_or(|group| group.is_share);
+    own.mirror.groups = patterns(readers.keys().filter(is_mirrored).map(String::as_str));
+    verbatim_switch::respect_waves(&mut own.mirror);
     if movement.is_last() {
         // It also takes the topics that are created until the cut-over.
-        own.mirror.exclude.extend(patterns(movement.earlier_topics.iter().map(String::as_str)));
+        own.mirror.exclude.extend(patterns(movement.target_topics.iter().map(String::as_str)));
     } else {
         (own.mirror.topics, own.mirror.exclude) =
             (patterns(movement.topics.iter().map(String::as_str)), Vec::new());
     }
     own.accepts_standby |= movement.is_return() && movement.is_done;
-    own.part = Some(Arc::new(Part { movement, whole: whole.clone() }));
+    own.part =
+        Some(Arc::new(Part { movement, whole: whole.clone(), readers: readers.into_keys().collect() }));
     Ok((cut_over, Some(own)))
 }
 
@@ -66,31 +68,20 @@ fn check(config: &MigrationConfig, movement: &Movement) -> anyhow::Result<()> {
 
 /// Adds what the operator must know about the wave.
 pub(in crate::migration) fn describe(movement: &Movement, plan: &mut Plan) {
-    let listed = |names: &BTreeSet<String>| (!names.is_empty()).then(|| named(&Vec::from_iter(names)));
-    let (from, to) = (plan.source.clone(), plan.target.clone());
+    let listed =
+        |names: &BTreeSet<String>| (!names.is_empty()).then(|| verbatim_protocol::names::all_of(names));
+    let to = plan.target.clone();
     plan.left_behind.retain(|left| !left.has_source);
     plan.groups = Vec::from_iter(&movement.groups | &plan.groups.drain(..).collect());
     if let Some(live) = &mut plan.live {
         live.wave = Some(ChosenWave::new(movement));
     }
-    if let Some(topics) = listed(&movement.copies) {
-        let (who, at) = if movement.is_return() { ("the earlier waves", &from) } else { ("this wave", &to) };
-        plan.warn(format!(
-            "{who} will read copies of {topics} at {at}, and get new records only while `verbatim mirror --direct` runs"
-        ));
-    }
     if movement.is_done || movement.is_return() {
         return;
     }
-    if !ChosenWave::new(movement).is_last {
-        plan.warn("readers can miss records until the last wave has moved, as in joins of Kafka Streams or in new topics; if that is unacceptable, move everything at once, without --wave".to_owned());
-    }
     if let Some(names) = listed(&movement.unseen) {
-        plan.warn(format!("no gateway has seen {names} read or write yet, so check the spelling; it will use {to} from now on"));
+        plan.warn(format!("no gateway has seen {names} read or write yet, so check the spelling; its new groups, topics and transactional ids will be at {to}"));
     }
-    plan.notes.extend(listed(&movement.unwritten).map(|topics| format!(
-        "no gateway has seen a write to {topics}, which stays at {from} until the last wave; if this wave may write to such a topic, add topic:NAME to --wave"
-    )));
 }
 
 /// Returns the operator's tasks while some applications use the old cluster.
@@ -98,7 +89,9 @@ pub(in crate::migration) fn tasks(movement: &Movement, plan: &Plan) -> Vec<Strin
     let (old, number) = (if movement.is_return() { &plan.target } else { &plan.source }, movement.number);
     let mut tasks = Vec::new();
     if !movement.is_return() || number > 1 {
-        tasks.push(format!("Keep {old} and the mirror running until the last wave, and keep all applications on the gateways."));
+        tasks.push(format!(
+            "Keep {old} running until the last wave, and keep all applications on the gateways."
+        ));
     }
     tasks.push(match movement.is_return() {
         true => "To move the applications again, repeat the command without --back.".to_owned(),

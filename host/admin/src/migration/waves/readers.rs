@@ -33,7 +33,7 @@ pub(in crate::migration) async fn run(migration: &Migration, plan: &Plan) -> any
         stop.run_until_cancelled(returned::resume_copies(config, clusters))
     );
     report.problems.extend(arrived.and(problem).unwrap_or_else(|| Some(live::UNFINISHED.to_owned())));
-    returned::complete(config, &clusters.source, cut_over, &mut report).await;
+    returned::complete(config, cut_over, &mut report).await;
     report.groups.clone_from(&plan.groups);
     report.tasks = match wave.movement.is_last() {
         true => live::tasks(config, plan),

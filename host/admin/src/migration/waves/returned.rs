@@ -20,12 +20,12 @@ pub(in crate::migration) async fn resume_copies(
     Clusters { source, .. }: &Clusters,
 ) -> Option<String> {
     let movement = returned(config)?;
-    if movement.topics.is_empty() || movement.copies.is_empty() && !source.copies.has_mirror().await {
+    if movement.topics.is_empty() || !source.copies.has_mirror().await {
         return None;
     }
     let error = convert(config, source, movement).await.err()?;
     Some(format!(
-        "the wave has returned, but readers at {} may get no new records: {error:#}; repeat the command",
+        "the wave has returned, but the mirror does not copy its topics to {}: {error:#}; repeat the command",
         source.address()
     ))
 }
@@ -33,17 +33,10 @@ pub(in crate::migration) async fn resume_copies(
 /// Lets the next `--back` return the wave before this one. While there are problems, it repeats this return instead.
 pub(in crate::migration) async fn complete(
     config: &MigrationConfig,
-    left: &Client,
     cut_over: &CutOver,
     report: &mut Report,
 ) {
     let Some(movement) = returned(config) else { return };
-    if !movement.copies.is_empty() && !left.copies.has_mirror().await {
-        report.notes.push(format!(
-            "warning: no mirror runs, so the earlier waves get no new records of {}; start `verbatim mirror --direct` now",
-            named(&Vec::from_iter(&movement.copies))
-        ));
-    }
     if report.problems.is_empty()
         && let Err(error) = cut_over.complete_return().await
     {

@@ -13,8 +13,9 @@ pub(super) fn choice(values: &[String]) -> Result<Option<WaveChoice>, Usage> {
     let invalid = || wrong(PLACE, "wave", &values.join(","), EXPECTED);
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
     let member = |word: &&str| match word.split_once(':') {
-        Some(("topic" | "application", "")) => None,
+        Some(("topic" | "group" | "application", "")) => None,
         Some(("topic", name)) => Some(WaveMember::Topic(name.to_owned())),
+        Some(("group", name)) => Some(WaveMember::Group(name.to_owned())),
         Some(("application", name)) => Some(WaveMember::Application(name.to_owned())),
         _ => (!is_number(word)).then(|| WaveMember::Seen((*word).to_owned())),
     };

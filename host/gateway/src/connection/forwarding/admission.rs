@@ -1,47 +1,135 @@
-//! Lets a request wait at the gate, for a limited time.
+//! Lets a request wait at the gate, for a limited time, and until each of its names has an owner.
 
 use std::sync::Arc;
 
 use tokio::time::timeout;
 use verbatim_net::server::relay::Closed;
-use verbatim_protocol::ApiKey;
-use verbatim_switch::{Effect, Pass, timings};
+use verbatim_protocol::shape::fields::Fields;
+use verbatim_switch::{Effect, Pass, Resource, Subject, timings};
 
+use super::Forwarder;
+use crate::api::Api;
+use crate::items::Named;
 use crate::shared::Shared;
-use crate::{translation, withheld};
+use crate::translation::{topic_ids, transactions};
+use crate::{api, field, misplaced};
 
-/// Returns the effect of any request but Produce.
-pub(super) fn effect(key: i16) -> Effect<'static> {
-    match ApiKey::from_number(key) {
-        _ if translation::only_reads(key) => Effect::Reads,
-        Some(key) if withheld::CHANGING.contains(&key) => Effect::ChangesTopics,
-        _ => Effect::Changes,
+/// The first version of Metadata that can leave a missing topic missing.
+const OPTIONAL_CREATION_FROM: i16 = 4;
+
+/// A request before the gate.
+pub(super) struct Ticket {
+    pub(super) api: &'static Api,
+    pub(super) subject: Arc<Subject>,
+    pub(super) may_begin_transaction: bool,
+    pub(super) may_create_topics: bool,
+    /// True if its client takes it for sent, also after closing the connection.
+    pub(super) has_acks_0: bool,
+}
+
+impl Ticket {
+    fn transactional_id(&self) -> Option<&str> {
+        let (resource, name) = self.subject.names.first()?;
+        (*resource == Resource::TransactionalId && self.subject.effect == Effect::Changes).then_some(name)
     }
 }
 
-/// Waits at the gate. `transactional_id` is empty unless the request may begin a transaction.
-pub(super) async fn admit(
-    shared: &Shared,
-    application: &Arc<str>,
-    effect: Effect<'_>,
-    transactional_id: &str,
-) -> Result<Pass, Closed> {
+impl Forwarder<'_> {
+    pub(super) fn ticket(&self, api: &'static Api, names: Vec<(Resource, String)>) -> Ticket {
+        Ticket {
+            api,
+            subject: Arc::new(Subject {
+                application: Arc::clone(&self.application),
+                effect: api.effect,
+                names,
+            }),
+            may_begin_transaction: transactions::BEGINNING.contains(&api.key),
+            may_create_topics: api.key == api::CREATE_TOPICS,
+            has_acks_0: false,
+        }
+    }
+
+    pub(super) async fn ticket_for(&mut self, api: &'static Api, version: i16, request: &Fields) -> Ticket {
+        let (switch, eras) = (&self.shared.switch, self.shared.switch.gate.eras());
+        topic_ids::learn(self.shared, &eras, request).await;
+        let names = Vec::from_iter(api::named(api, request).into_iter().filter_map(|one| match one {
+            Named::Name(resource, name) => Some((resource, name.to_owned())),
+            // Without a name, it counts as new, so that any wave holds it.
+            Named::TopicId(id) => {
+                Some((Resource::Topic, switch.directory.name_of(&eras, id).unwrap_or_default()))
+            }
+            Named::Broker(_) | Named::Cluster => None,
+        }));
+        let names = if api.key == api::FETCH { self.fetched.complete(request, names) } else { names };
+        let mut ticket = self.ticket(api, names);
+        ticket.may_create_topics =
+            ticket.may_create_topics && request.number(field::VALIDATE_ONLY) != Some(1);
+        ticket.may_create_topics |= api.key == api::METADATA
+            && (version < OPTIONAL_CREATION_FROM
+                || request.number(field::ALLOW_AUTO_TOPIC_CREATION) != Some(0));
+        ticket
+    }
+
+    /// Returns `None` if the client gives the request up.
+    pub(super) async fn admit(&mut self, ticket: Ticket) -> Result<Option<Pass>, Closed> {
+        let mut claimed_in = None;
+        let pass = loop {
+            let entered = enter(self.shared, &ticket);
+            let entered = if ticket.has_acks_0 {
+                Some(entered.await)
+            } else {
+                self.requests.unless_closed(entered).await
+            };
+            let Some(pass) = entered.transpose()? else { return Ok(None) };
+            let eras = Arc::clone(&pass.eras);
+            self.session.tidy(&eras).await;
+            let is_known = |(resource, name): &(Resource, String)| eras.is_known(*resource, name);
+            if eras.away.is_none()
+                || claimed_in == Some(eras.latest())
+                || ticket.subject.names.iter().all(is_known)
+            {
+                break pass;
+            }
+            drop(pass);
+            Box::pin(self.claim(&eras, &ticket)).await?;
+            claimed_in = Some(eras.latest());
+        };
+        let Some(id) = ticket.transactional_id() else { return Ok(Some(pass)) };
+        if let Some(problem) = misplaced::transaction(self.shared, &pass) {
+            drop(pass);
+            return misplaced::delay(problem).await.map(|()| None);
+        }
+        self.shared.switch.usage.renew(id);
+        Ok(Some(pass))
+    }
+}
+
+pub(super) async fn enter(shared: &Shared, ticket: &Ticket) -> Result<Pass, Closed> {
     let (gate, limit) = (
         &shared.switch.gate,
         if shared.target.is_some() { timings().hold_wait_max } else { timings().lease_wait_max },
     );
     let entered = async {
-        if matches!(effect, Effect::Writes(_)) {
+        if ticket.api.key == api::PRODUCE {
             gate.until_current().await;
         }
-        match transactional_id {
-            "" => gate.enter(application, effect).await,
-            id => gate.enter_transaction(application, effect, id).await,
+        match ticket.transactional_id().filter(|_| ticket.may_begin_transaction) {
+            None => gate.enter(&ticket.subject).await,
+            Some(id) => gate.enter_transaction(&ticket.subject, id).await,
         }
     };
-    timeout(limit, entered).await.map_err(|_| {
-        let why = shared.switch.obstacle().or_else(|| shared.switch.troubles().unserved_wave);
+    let pass = timeout(limit, entered).await.map_err(|_| {
+        let why = shared.switch.obstacle().or_else(|| shared.switch.task_errors().unserved_wave);
         let why = why.unwrap_or_else(|| "a switch holds the clients".to_owned());
         Closed::because(format!("a request was not forwarded: {why}"))
-    })
+    })?;
+    // A coordinator refuses these while a group has members, and one that has just moved looks empty.
+    if [api::DELETE_GROUPS, api::OFFSET_DELETE].contains(&ticket.api.key) {
+        for (resource, name) in &ticket.subject.names {
+            if let Some(group) = pass.eras.of(*resource, name).group(name) {
+                group.until_arrived().await;
+            }
+        }
+    }
+    Ok(pass)
 }

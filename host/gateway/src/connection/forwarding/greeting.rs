@@ -3,7 +3,6 @@
 use verbatim_net::client::ClientError;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Frame, LoginStep};
 use verbatim_protocol::response;
-use verbatim_switch::Client;
 
 use super::{Forwarder, upstream};
 use crate::franz_go::Release;
@@ -13,22 +12,14 @@ use crate::{librdkafka, versions};
 impl<'a> Forwarder<'a> {
     pub(super) async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
         let (shared, eras) = (self.shared, self.shared.switch.gate.eras());
-        let mut era = eras.of(&self.client(&frame.bytes).application()).unwrap_or(&eras.rest);
+        let era = self.session.chosen_era(&eras);
         let franz_go = Release::of(&frame.bytes);
         self.session.needs_substitute = franz_go.is_some();
         self.is_librdkafka |= librdkafka::has_sent(&frame.bytes);
         if self.is_librdkafka && self.session.is_for_first_of_several(era) {
             self.requests.stop_with(shared.last_connections.signal());
         }
-        let mut known = self.session.versions(era).await;
-        // Before its login, a client may belong to either cluster.
-        if known.is_err()
-            && self.requests.awaits_login()
-            && let Some(other) = eras.all().find(|other| shared.side(other).role != shared.side(era).role)
-        {
-            (era, known) = (other, self.session.versions(other).await);
-        }
-        let mut known = match known {
+        let mut known = match self.session.versions(era).await {
             Ok(known) => known,
             Err(reason) if franz_go.is_some_and(|release| release.reads_errors()) => {
                 return self.report_outage(&frame, reason).await;
@@ -38,7 +29,7 @@ impl<'a> Forwarder<'a> {
         if shared.translates() {
             offers::restrict(
                 &mut known,
-                era.number,
+                eras.rest.number,
                 shared.other_side(era).and_then(|other| other.versions.last()),
             );
         }
@@ -65,9 +56,8 @@ impl<'a> Forwarder<'a> {
     pub(super) async fn log_in(&mut self, mut step: LoginStep) -> Result<(), Closed> {
         if let Some(client) = step.identity.take() {
             self.listing = None;
-            let (eras, principal) = (self.shared.switch.gate.eras(), client.principal.name().to_owned());
-            let era = eras.of(&Client { principal, ..Client::default() }.application());
-            let era = era.ok_or_else(|| Closed::because("the gateway cannot serve its wave yet"))?;
+            let eras = self.shared.switch.gate.eras();
+            let era = self.session.chosen_era(&eras);
             match self.session.log_in(era, client).await {
                 Err(denied @ ClientError::Denied { .. }) => step.refuse(denied.to_string()).await,
                 // Clients would take a refusal as final.

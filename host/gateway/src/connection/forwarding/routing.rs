@@ -2,121 +2,183 @@
 //!
 //! Otherwise a switch would change most leaders at once, and clients without retries or idempotence would fail or reorder.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use verbatim_net::server::relay::{Closed, Frame};
+use verbatim_protocol::Request;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::request::{self, Decoded, RequestHead};
-use verbatim_protocol::{ApiKey, Request};
-use verbatim_switch::Era;
+use verbatim_switch::mutant::Mutant;
+use verbatim_switch::{Era, Eras};
 
 use super::{Forwarder, upstream};
+use crate::api::Destination;
+use crate::brokers::BrokerId;
+use crate::config::Role;
 use crate::detours::Detour;
 use crate::leaders::Leaders;
 use crate::parts::{self, Fenced, Partitioned};
 use crate::translation::logs::FENCED_EPOCH;
+use crate::upstream::expected::Forwarded;
+
+/// The leaders that were looked up in each cluster.
+pub(super) type LookedUp = BTreeMap<Role, Leaders>;
+
+/// Returns the leader that a partition has got in a recent switch.
+fn recent_leader(era: &Era, topic: &str, index: i32) -> Option<i32> {
+    era.leader(topic, index).filter(|_| era.is_recent()).map(|leader| leader.id)
+}
 
 impl<'a> Forwarder<'a> {
+    /// Returns false if the client has had the time to find the leaders of all these topics, and has found their cluster.
+    pub(super) fn may_be_misled(&self, sent: &Forwarded<'a>) -> bool {
+        let chosen = self.session.chosen_era(&sent.eras);
+        let mut eras = sent.names().map(|(resource, name)| sent.eras.of(resource, name));
+        eras.any(|era| !Arc::ptr_eq(&era.site, &chosen.site) || era.number > 0 && era.is_recent())
+    }
+
     /// Looks up the leaders for a write that nobody repeats, if the gateway may be the reason why it has come to the wrong broker.
     pub(super) async fn look_up_leaders(
         &mut self,
-        era: &Era,
+        eras: &Eras,
         request: &ProduceRequest,
-    ) -> Result<Leaders, Closed> {
-        let home = self.session.upstream(era).await.map_err(upstream)?.home.id;
-        let is_in_doubt = |(topic, index)| era.leader(topic, index).is_none_or(|leader| leader.id != home);
-        let may_have_moved = era.number > 0 && era.is_recent() && request.partitions().any(is_in_doubt);
-        if !may_have_moved && !self.session.has_had_substitute {
-            return Ok(Leaders::default());
+    ) -> Result<LookedUp, Closed> {
+        let (chosen, mut all) = (self.session.chosen_era(eras), LookedUp::new());
+        let (_, home) = self.session.broker(chosen).await.map_err(upstream)?;
+        for cluster in [&eras.rest].into_iter().chain(eras.any_away()) {
+            let is_chosen = Arc::ptr_eq(&cluster.site, &chosen.site);
+            let own = Vec::from_iter(
+                request
+                    .partitions()
+                    .filter(|(topic, _)| Arc::ptr_eq(&eras.of_topic(topic).site, &cluster.site)),
+            );
+            let is_in_doubt = |&(topic, index): &(&str, i32)| {
+                let era = eras.of_topic(topic);
+                !is_chosen
+                    || self.session.has_had_substitute
+                    || era.number > 0 && era.is_recent() && recent_leader(era, topic, index) != Some(home)
+            };
+            if !own.iter().any(is_in_doubt) {
+                continue;
+            }
+            let mut leaders =
+                std::mem::take(&mut self.session.upstream(cluster).await.map_err(upstream)?.leaders);
+            let due = leaders.take_due(own.iter().map(|(topic, _)| *topic));
+            if !due.is_empty() {
+                leaders.learn(self.describe(cluster, due).await?);
+            }
+            self.session.upstream(cluster).await.map_err(upstream)?.leaders = leaders.clone();
+            if is_chosen
+                && own.iter().any(|(topic, index)| leaders.of(topic, *index).is_some_and(|id| id < 0))
+            {
+                self.session.end_substitution(cluster);
+            }
+            all.insert(self.shared.side(cluster).role, leaders);
         }
-        let mut leaders = std::mem::take(&mut self.session.upstream(era).await.map_err(upstream)?.leaders);
-        let due = leaders.take_due(request.partitions().map(|(topic, _)| topic));
-        if !due.is_empty() {
-            leaders.learn(self.describe(era, due).await?);
-        }
-        self.session.upstream(era).await.map_err(upstream)?.leaders = leaders.clone();
-        if request.partitions().any(|(topic, index)| leaders.of(topic, index).is_some_and(|id| id < 0)) {
-            self.session.end_substitution(era);
-        }
-        Ok(leaders)
+        Ok(all)
     }
 
     /// Keeps a write from overtaking those that its client has sent to the leaders of the old cluster.
     pub(super) async fn keep_order(
         &mut self,
-        era: &Era,
+        eras: &Eras,
         head: &RequestHead,
         request: &ProduceRequest,
     ) -> Result<Option<Detour>, Closed> {
-        if era.number == 0 || !era.is_recent() {
-            return Ok(None);
-        }
-        let (detours, pool) = (&self.shared.detours, self.session.upstream(era).await.map_err(upstream)?);
+        let (shared, chosen) = (self.shared, self.session.chosen_era(eras));
+        let (role, home) = self.session.broker(chosen).await.map_err(upstream)?;
         let is_direct = |&(topic, index): &(&str, i32)| {
-            era.leader(topic, index).is_none_or(|leader| leader.id == pool.home.id)
+            let era = eras.of_topic(topic);
+            shared.side(era).role == role && recent_leader(era, topic, index).is_none_or(|id| id == home)
         };
         let (direct, others): (Vec<_>, Vec<_>) = request.partitions().partition(is_direct);
         let client_id = head.client_id.as_deref().unwrap_or_default();
-        detours.wait(client_id, &direct, &mut pool.patience).await;
-        Ok(detours.begin(client_id, &others))
+        shared.detours.wait(client_id, &direct, &mut self.session.patience).await;
+        Ok(shared.detours.begin(client_id, &others))
     }
 
     /// Returns the part of a request for each broker.
     pub(super) async fn by_leader<R: Partitioned>(
         &mut self,
-        era: &Era,
+        sent: &mut Forwarded<'a>,
         request: R,
-        looked_up: &Leaders,
-    ) -> Result<BTreeMap<i32, R>, Closed> {
-        let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
-        let (home, mut reached) = (pool.home.id, BTreeSet::new());
-        let leader = |topic: &str, index| {
-            looked_up.of(topic, index).or_else(|| Some(era.leader(topic, index)?.id)).filter(|id| *id != home)
-        };
-        let leaders = (era.is_recent() || !looked_up.is_empty())
-            .then(|| request.partitions().filter_map(|(topic, index)| leader(topic, index)));
-        for id in BTreeSet::from_iter(leaders.into_iter().flatten()) {
-            match shared.brokers.running(shared.side(era).role, id) {
-                Some(broker) if pool.to(&broker).await.is_ok() => _ = reached.insert(id),
-                // The client learns from its own broker that it needs new metadata.
-                _ => request
-                    .partitions()
-                    .filter(|&(topic, index)| leader(topic, index) == Some(id))
-                    .for_each(|(topic, index)| era.forget_leader(topic, index)),
+        looked_up: &LookedUp,
+    ) -> Result<BTreeMap<BrokerId, R>, Closed> {
+        let (shared, eras) = (self.shared, &*sent.eras);
+        let chosen = self.session.chosen_era(eras);
+        let home = self.session.broker(chosen).await.map_err(upstream)?;
+        let (mut reached, mut brokers) =
+            (BTreeMap::from([((home.0, None), home), ((home.0, Some(home.1)), home)]), Vec::new());
+        for (topic, index) in Vec::from_iter(request.partitions()) {
+            let era = if Mutant::IgnoredOwner.is_active() { chosen } else { eras.of_topic(topic) };
+            let role = shared.side(era).role;
+            let leader = looked_up
+                .get(&role)
+                .and_then(|all| all.of(topic, index))
+                .or_else(|| recent_leader(era, topic, index));
+            let broker = match reached.entry((role, leader)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => *new.insert(self.reach(era, leader).await?),
+            };
+            if leader.is_some_and(|id| id != broker.1) {
+                era.forget_leader(topic, index);
             }
+            brokers.push(broker);
         }
-        if reached.is_empty() {
-            return Ok([(home, request)].into());
+        sent.is_rerouted = brokers.iter().any(|broker| *broker != home);
+        let mut brokers = brokers.into_iter();
+        Ok(if sent.is_rerouted {
+            request.split(|| brokers.next().unwrap_or(home))
+        } else {
+            [(home, request)].into()
+        })
+    }
+
+    /// Connects to a leader. Otherwise the client learns from another broker that it needs new metadata.
+    async fn reach(&mut self, era: &Era, leader: Option<i32>) -> Result<BrokerId, Closed> {
+        let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
+        let role = shared.side(era).role;
+        match leader.and_then(|id| shared.brokers.running(role, id)) {
+            Some(broker) if pool.to(&broker).await.is_ok() => Ok((role, broker.id)),
+            _ => Ok((role, pool.home.id)),
         }
-        Ok(request
-            .split(|topic, index| leader(topic, index).filter(|id| reached.contains(id)).unwrap_or(home)))
     }
 
     /// Returns the frames for the leaders, unless a request that reads can go to the client's broker as it is.
     pub(super) async fn reroute(
         &mut self,
-        era: &Era,
+        sent: &mut Forwarded<'a>,
         frame: &mut Frame<'a>,
-    ) -> Result<Option<Vec<(i32, Bytes)>>, Closed> {
-        let reads = matches!(ApiKey::from_number(frame.key), Some(ApiKey::Fetch | ApiKey::ListOffsets));
-        if !reads || era.number == 0 || !era.is_recent() {
+    ) -> Result<Option<Vec<(BrokerId, Bytes)>>, Closed> {
+        if sent.api.destination != Destination::Leaders || !self.may_be_misled(sent) {
             return Ok(None);
         }
-        let home = self.session.upstream(era).await.map_err(upstream)?.home.id;
+        let eras = Arc::clone(&sent.eras);
+        let chosen = self.session.chosen_era(&eras);
+        let home = self.session.broker(chosen).await.map_err(upstream)?;
+        let is_foreign = |topic: &str| !Arc::ptr_eq(&eras.of_topic(topic).site, &chosen.site);
         match self.requests.decode(frame).await {
-            Ok(Decoded { head, request: Request::Fetch(request) }) => {
+            Ok(Decoded { head, request: Request::Fetch(mut request) }) => {
+                sent.withheld =
+                    parts::take_foreign(&mut request, is_foreign).map(|response| Box::new(response.into()));
                 let mut parts = match parts::is_for_leaders(&request) {
-                    true => self.by_leader(era, request, &Leaders::default()).await?,
+                    true => self.by_leader(sent, request, &LookedUp::new()).await?,
                     false => [(home, request)].into(),
                 };
-                if parts.keys().ne([&home]) {
+                if sent.is_rerouted || sent.withheld.is_some() {
                     parts::share_limits(&mut parts);
                 }
-                encoded(era, &head, home, parts)
+                encoded(sent, &head, home, parts)
             }
             Ok(Decoded { head, request: Request::ListOffsets(request) }) => {
-                encoded(era, &head, home, self.by_leader(era, request, &Leaders::default()).await?)
+                let parts = self.by_leader(sent, request, &LookedUp::new()).await?;
+                encoded(sent, &head, home, parts)
+            }
+            _ if sent.names().any(|(_, topic)| is_foreign(topic)) => {
+                Err(Closed::because("it reads by outdated metadata"))
             }
             _ => Ok(None),
         }
@@ -125,16 +187,17 @@ impl<'a> Forwarder<'a> {
 
 /// Gives each part the epochs of its leader. Without them, a former leader would answer as a follower, whose log may be shorter.
 fn encoded<R: Fenced>(
-    era: &Era,
+    sent: &Forwarded<'_>,
     head: &RequestHead,
-    home: i32,
-    mut parts: BTreeMap<i32, R>,
-) -> Result<Option<Vec<(i32, Bytes)>>, Closed> {
-    let mut is_changed = parts.keys().ne([&home]);
+    home: BrokerId,
+    mut parts: BTreeMap<BrokerId, R>,
+) -> Result<Option<Vec<(BrokerId, Bytes)>>, Closed> {
+    let mut is_changed = sent.is_rerouted || sent.withheld.is_some();
     for (node, part) in parts.iter_mut().filter(|_| head.version >= R::FROM) {
         part.change_epochs(|topic, index, epoch| {
             if *node != home || *epoch == FENCED_EPOCH {
-                let leader = era.leader(topic, index).filter(|leader| leader.id == *node);
+                let leader =
+                    sent.eras.of_topic(topic).leader(topic, index).filter(|leader| leader.id == node.1);
                 (*epoch, is_changed) = (leader.map_or(FENCED_EPOCH, |leader| leader.epoch), true);
             }
         });

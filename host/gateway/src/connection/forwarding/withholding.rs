@@ -1,7 +1,6 @@
-//! Keeps clients from changing the topic of the gateways, and from creating or changing one that belongs to the other cluster.
+//! Keeps clients from changing the topic of the gateways, and from creating one that has stayed at the former cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use verbatim_net::server::relay::{Closed, Frame};
 use verbatim_protocol::frame::LENGTH_BYTES;
@@ -10,12 +9,11 @@ use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::request::Decoded;
 use verbatim_protocol::{ApiKey, ErrorCode, Response, request};
-use verbatim_switch::{Era, Operation, Stayed};
+use verbatim_switch::{Era, Eras};
 
 use super::{Forwarder, upstream};
-use crate::misplaced;
 use crate::upstream::expected::Forwarded;
-use crate::withheld::{self, Objection, Protected};
+use crate::withheld::{self, Protected};
 
 /// The first version of Metadata that can leave a missing topic missing.
 const METADATA_VERSION: i16 = 4;
@@ -35,22 +33,18 @@ impl<'a> Forwarder<'a> {
         if !creates && !changes {
             return Ok(None);
         }
-        // The wave that has moved last knows what has stayed.
-        let rest = self.shared.switch.gate.era();
-        let (era, split) = (&sent.era, sent.split());
-        let stayed = if Arc::ptr_eq(&era.site, &rest.site) { &rest.stayed } else { &era.stayed };
-        let may_split = creates && stayed.any(|_| true);
-        if !may_split && !changes && split.is_none() {
+        let eras = &sent.eras;
+        let may_split = creates && eras.all().any(|era| era.stayed.any(|_| true));
+        if !may_split && !changes {
             return Ok(None);
         }
-        let own_id = era.site.topic_id();
+        let own_id = eras.rest.site.topic_id();
         let Ok(Decoded { head, mut request }) = self.requests.decode(frame).await else {
             let is_named = |name: &str| withheld::may_name(&frame.bytes, name);
             let has_id = !own_id.is_nil() && frame.bytes.windows(16).any(|part| part == own_id.as_bytes());
             if is_named(GATEWAYS_TOPIC) && key != ApiKey::Metadata
                 || has_id
-                || may_split && stayed.any(is_named)
-                || changes && split.is_some()
+                || may_split && eras.all().any(|era| era.stayed.any(is_named))
             {
                 let why = "it is too old or malformed, and may name the topic of the gateways or one of the other cluster";
                 return Err(Closed::because(format!(
@@ -61,15 +55,13 @@ impl<'a> Forwarder<'a> {
             }
             return Ok(None);
         };
-        let created = Vec::from_iter(withheld::created(&request));
-        let elsewhere = Box::pin(self.elsewhere(sent, stayed, &created)).await?;
-        let shared = self.shared;
-        let foreign = |topic: &str| {
-            let (split, application) = split.filter(|(split, name)| split.is_foreign_topic(name, topic))?;
-            Some(misplaced::report(shared, split, application, (Operation::Write, topic)))
+        let has_stayed = |topic: &&str| {
+            let era = eras.of_topic(topic);
+            !eras.is_away(era) && era.stayed.contains(topic)
         };
-        let foreign = split.map(|_| &foreign as Objection<'_>);
-        let Some(results) = withheld::take(&mut request, &Protected { own_id, elsewhere, foreign }) else {
+        let suspects = withheld::created(&request).filter(has_stayed).map(str::to_owned).collect();
+        let elsewhere = Box::pin(self.missing(eras, suspects)).await?;
+        let Some(results) = withheld::take(&mut request, &Protected { own_id, elsewhere }) else {
             return Ok(None);
         };
         let changed = request::encode(head.version, head.correlation_id, head.client_id.as_deref(), &request);
@@ -77,67 +69,27 @@ impl<'a> Forwarder<'a> {
         Ok(Some(Box::new(results)))
     }
 
-    /// Returns those of these topics that are missing here and belong to the other cluster, each with its explanation.
-    async fn elsewhere(
-        &mut self,
-        sent: &Forwarded<'a>,
-        stayed: &Stayed,
-        topics: &[&str],
-    ) -> Result<BTreeMap<String, Option<String>>, Closed> {
-        let is_unknown = match sent.split() {
-            Some((split, name)) if split.is_away(name) => split.decide_for_home(topics).await.is_err(),
-            _ => false,
-        };
-        let is_foreign = |topic: &str| {
-            sent.split().is_some_and(|(split, name)| {
-                split.is_foreign_topic(name, topic) || is_unknown && split.is_topic_away(topic).is_none()
-            })
-        };
-        let suspects = topics.iter().filter(|topic| stayed.contains(topic) || is_foreign(topic));
-        let missing =
-            self.missing(&sent.era, stayed, suspects.map(|topic| (*topic).to_owned()).collect()).await?;
-        let explained = missing.into_iter().map(|(topic, is_denied)| {
-            let text = match sent.split().filter(|_| is_foreign(&topic)) {
-                // Its readers wait for the mirror, which has a problem of its own.
-                Some((split, name)) if split.is_away(name) => {
-                    format!(
-                        "the topic {topic} belongs to {}, and a mirror creates its copy",
-                        split.home.address()
-                    )
-                }
-                Some((split, name)) => {
-                    misplaced::report(self.shared, split, name, (Operation::Write, &topic))
-                }
-                None if is_denied => return (topic, None),
-                None => {
-                    self.shared.problems.set(&format!("topic {topic}"), Some(STAYED), STAYED_REMEDY);
-                    format!("{topic}: {STAYED}. {STAYED_REMEDY}")
-                }
-            };
-            (topic, Some(text))
-        });
-        Ok(explained.collect())
-    }
-
-    /// Returns those of these topics that the cluster may lack, each with true if the client may not describe it.
+    /// Returns those of these topics that the cluster may lack, each with its explanation unless the client may not describe it.
     async fn missing(
         &mut self,
-        era: &Era,
-        stayed: &Stayed,
+        eras: &Eras,
         topics: BTreeSet<String>,
-    ) -> Result<BTreeMap<String, bool>, Closed> {
-        if topics.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        let described = self.describe(era, topics).await?;
+    ) -> Result<BTreeMap<String, Option<String>>, Closed> {
         let mut missing = BTreeMap::new();
-        for topic in described.topics {
+        if topics.is_empty() {
+            return Ok(missing);
+        }
+        for topic in self.describe(&eras.rest, topics).await?.topics {
             let name = topic.name.unwrap_or_default().to_string();
             match ErrorCode::from_number(topic.error_code) {
-                Some(ErrorCode::None) => stayed.note_arrival(&name),
+                Some(ErrorCode::None) => eras.of_topic(&name).stayed.note_arrival(&name),
                 Some(ErrorCode::LeaderNotAvailable) => {}
                 // With any permission on the topic, a client may describe it. Create on the cluster is enough to create it.
-                code => _ = missing.insert(name, code == Some(ErrorCode::TopicAuthorizationFailed)),
+                Some(ErrorCode::TopicAuthorizationFailed) => _ = missing.insert(name, None),
+                _ => {
+                    self.shared.problems.set(&format!("topic {name}"), Some(STAYED), STAYED_REMEDY);
+                    missing.insert(name.clone(), Some(format!("{name}: {STAYED}. {STAYED_REMEDY}")));
+                }
             }
         }
         Ok(missing)
@@ -155,7 +107,6 @@ impl<'a> Forwarder<'a> {
         let asked = MetadataRequest::default()
             .with_topics(Some(asked.collect()))
             .with_allow_auto_topic_creation(false);
-        let broker = self.session.at_home(era).await.map_err(upstream)?;
-        broker.look_up(METADATA_VERSION, asked).await.map_err(upstream)
+        self.session.look_up(era, METADATA_VERSION, asked).await.map_err(upstream)
     }
 }

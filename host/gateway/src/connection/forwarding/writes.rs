@@ -1,11 +1,11 @@
 //! Takes a Produce request through its steps. Each step may answer some batches, and later steps see only the others.
 //!
-//! 1. The gate admits the request, which fixes its era and its rules.
-//! 2. Between two waves, the batches for topics of the other cluster are refused.
-//! 3. After a switch, producer ids are translated, and retries from before the switch are answered.
-//! 4. The rules judge the batches.
-//! 5. The rest goes to the leaders, as it has arrived if no step has changed it.
+//! 1. The gate admits the request, which fixes its eras and its rules.
+//! 2. After a switch, producer ids are translated, and retries from before the switch are answered.
+//! 3. The rules judge the batches.
+//! 4. The rest goes to the leaders, as it has arrived if no step has changed it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,14 +15,15 @@ use verbatim_protocol::api::EncodeError;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::{Decoded, RequestHead};
-use verbatim_switch::{Effect, Era, Pass};
+use verbatim_switch::{Eras, Pass, Resource};
 
-use super::{Forwarder, admit, forwarded, upstream};
+use super::admission::Ticket;
+use super::routing::LookedUp;
+use super::{Forwarder, forwarded, upstream};
+use crate::api::Api;
 use crate::continued::Key;
 use crate::ends::BatchLengths;
-use crate::leaders::Leaders;
 use crate::produce::{self, Judged, Refused};
-use crate::rules::Rules;
 use crate::translation::producers;
 use crate::upstream::expected::Forwarded;
 use crate::upstream::framed;
@@ -34,54 +35,65 @@ const NO_ACKS: i16 = 0;
 const LEADER_ACK: i16 = 1;
 
 impl<'a> Forwarder<'a> {
-    pub(super) async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
+    pub(super) async fn produce(&mut self, api: &'static Api, mut frame: Frame<'a>) -> Result<(), Closed> {
         let Decoded { head, request: Request::Produce(mut request) } =
             self.requests.decode(&mut frame).await?
         else {
             return Err(Closed::because("the request is not of its API"));
         };
-        let Some((pass, rules)) = self.admit_write(&request, frame.version).await? else { return Ok(()) };
-        let (era, split) = (Arc::clone(&pass.era), pass.split.clone());
-        let mut sent = self.note_write(&frame, &request, pass);
-        sent.detour = self.keep_order(&era, &head, &request).await?;
+        let Some(pass) = self.admit_write(api, &request, frame.version).await? else { return Ok(()) };
+        let (eras, rules) = (Arc::clone(&pass.eras), Arc::clone(&self.shared.rules.borrow()));
+        let (mut sent, mut refused) = (self.note_write(api, &frame, &request, pass), Refused::default());
+        if self.may_be_misled(&sent) {
+            sent.detour = self.keep_order(&eras, &head, &request).await?;
+        }
         let leaders = match sent.has_acks_0 {
-            true => Box::pin(self.look_up_leaders(&era, &request)).await?,
-            false => Leaders::default(),
+            true => Box::pin(self.look_up_leaders(&eras, &request)).await?,
+            false => LookedUp::new(),
         };
-
-        let mut refused = match &split {
-            Some(split) => Box::pin(self.refuse_foreign_writes(split, &mut request)).await?,
-            None => Refused::default(),
-        };
-        sent.first_batches = self.translate_producers(&era, &mut request, &mut refused).await?;
-        let judged = produce::judge(self.shared, &era, rules, request, frame.version, refused).await;
+        sent.first_batches = self.translate_producers(&eras, &mut request, &mut refused).await?;
+        let judged = produce::judge(self.shared, &eras, rules, request, frame.version, refused).await;
         let mut judged = judged.map_err(Closed::because)?;
         self.unforwarded.withhold(&mut judged);
         self.send_write(frame, &head, judged, &leaders, sent).await
     }
 
     /// Returns what the response needs to know about the request as the client has sent it.
-    fn note_write(&self, frame: &Frame<'a>, request: &ProduceRequest, pass: Pass) -> Forwarded<'a> {
-        request.transactional_id.iter().for_each(|id| self.shared.switch.usage.renew(id));
+    fn note_write(
+        &self,
+        api: &'static Api,
+        frame: &Frame<'a>,
+        request: &ProduceRequest,
+        pass: Pass,
+    ) -> Forwarded<'a> {
         Forwarded {
             producer: producers::id(request),
             written: self.shared.target.as_ref().map(|_| BatchLengths::of(request)).unwrap_or_default(),
             has_acks_0: request.acks == NO_ACKS,
-            ..forwarded(frame, Arc::clone(&pass.era), Some(pass))
+            ..forwarded(api, frame, Arc::clone(&pass.eras), Some(pass))
         }
     }
 
+    /// Gives a transactional producer the identity of its id's era, and any other one that of each topic's era.
     async fn translate_producers(
         &mut self,
-        era: &Arc<Era>,
+        eras: &Eras,
         request: &mut ProduceRequest,
         refused: &mut Refused,
     ) -> Result<Vec<Key>, Closed> {
-        let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
-        if era.number == 0 {
-            return Ok(Vec::new());
+        // No module may see the records of a client that the cluster does not let in.
+        let (shared, pool) =
+            (self.shared, self.session.upstream(self.session.chosen_era(eras)).await.map_err(upstream)?);
+        let era_of = |topic: &str| match request.transactional_id.as_ref().filter(|id| !id.is_empty()) {
+            Some(id) => eras.of(Resource::TransactionalId, id),
+            None => eras.of_topic(topic),
+        };
+        let later = request.topic_data.iter().map(|topic| era_of(&topic.name)).filter(|era| era.number > 0);
+        let (later, mut first) = (BTreeMap::from_iter(later.map(|era| (era.number, era))), Vec::new());
+        for era in later.into_values() {
+            first.extend(Box::pin(producers::translate(shared, (eras, era), request, pool, refused)).await);
         }
-        Ok(Box::pin(producers::translate(shared, era, request, pool, refused)).await)
+        Ok(first)
     }
 
     async fn send_write(
@@ -89,16 +101,17 @@ impl<'a> Forwarder<'a> {
         frame: Frame<'a>,
         head: &RequestHead,
         judged: Judged,
-        looked_up: &Leaders,
+        looked_up: &LookedUp,
         mut sent: Forwarded<'a>,
     ) -> Result<(), Closed> {
-        let (era, is_changed) = (Arc::clone(&sent.era), judged.is_changed());
+        let is_translated = sent.names().any(|(resource, name)| sent.eras.of(resource, name).number > 0);
+        let is_changed = judged.is_changed() || is_translated || self.may_be_misled(&sent);
         let Judged { mut request, refused, sequences, enlarged, .. } = judged;
         (sent.sequences, sent.enlarged) = (sequences, enlarged);
         if sent.has_acks_0 && self.shared.translates() {
             // A cut-over must know that the broker has the records.
             request.acks = LEADER_ACK;
-        } else if !is_changed && era.number == 0 && looked_up.is_empty() {
+        } else if !is_changed && looked_up.is_empty() {
             return self.send(framed(frame.bytes), sent).await;
         }
         if sent.has_acks_0 && request.topic_data.is_empty() {
@@ -110,7 +123,7 @@ impl<'a> Forwarder<'a> {
                 Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), part)?,
             ))
         };
-        let parts = self.by_leader(&era, request, looked_up).await?.into_iter().map(encode);
+        let parts = self.by_leader(&mut sent, request, looked_up).await?.into_iter().map(encode);
         let parts = parts.collect::<Result<_, EncodeError>>().map_err(Closed::because)?;
         if !refused.is_empty() && !sent.has_acks_0 {
             sent.refused = Some((refused, frame.reserved));
@@ -118,25 +131,30 @@ impl<'a> Forwarder<'a> {
         self.send_parts(parts, sent).await
     }
 
-    /// Waits at the gate and for the rules. Returns `None` if the client gives the request up.
+    /// Waits at the gate and for the rules, because an error for the partitions would let later requests overtake this one.
     async fn admit_write(
         &mut self,
+        api: &'static Api,
         request: &ProduceRequest,
         version: i16,
-    ) -> Result<Option<(Pass, Arc<Rules>)>, Closed> {
-        let begun = request.transactional_id.as_ref().filter(|_| version >= BEGINNING_FROM);
-        let (shared, begun) = (self.shared, begun.map_or("", |id| id.as_str()));
-        let admitted = async {
-            // An error for the partitions would let later requests overtake this one.
-            let topics = Vec::from_iter(request.topic_data.iter().map(|topic| topic.name.as_str()));
-            let pass = admit(shared, &self.application, Effect::Writes(&topics), begun).await?;
-            Ok((pass, Arc::clone(&shared.rules.borrow())))
-        };
-        // Only a producer without acknowledgements takes its records for sent when it closes.
-        match (request.acks, self.requests.has_closed()) {
-            (NO_ACKS, _) => admitted.await.map(Some),
-            (_, true) => Ok(None),
-            (_, false) => self.requests.unless_closed(admitted).await.transpose(),
+    ) -> Result<Option<Pass>, Closed> {
+        let has_acks_0 = request.acks == NO_ACKS;
+        if !has_acks_0 && self.requests.has_closed() {
+            return Ok(None);
         }
+        let id = request
+            .transactional_id
+            .iter()
+            .filter(|id| !id.is_empty())
+            .map(|id| (Resource::TransactionalId, id.to_string()));
+        let names = id
+            .chain(request.topic_data.iter().map(|topic| (Resource::Topic, topic.name.to_string())))
+            .collect();
+        self.admit(Ticket {
+            may_begin_transaction: version >= BEGINNING_FROM,
+            has_acks_0,
+            ..self.ticket(api, names)
+        })
+        .await
     }
 }

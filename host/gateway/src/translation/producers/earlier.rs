@@ -1,5 +1,7 @@
 //! Answers a batch whose first sequence was used before the switch: a retry, or new records of a producer that has begun again.
 
+use std::collections::BTreeSet;
+
 use anyhow::anyhow;
 use tokio::time::timeout;
 use verbatim_client::cluster::Producer;
@@ -52,7 +54,7 @@ pub(super) async fn answer(
     }
 }
 
-/// Goes back through the eras. The producer has another id in each.
+/// Goes back through the eras. The producer has another id in each since its start.
 async fn search_logs(
     switch: &Participant,
     era: &Era,
@@ -66,8 +68,8 @@ async fn search_logs(
     let (present, former) = (&era.site.cluster, &switch.former(era).await?.cluster);
     let described = tokio::try_join!(present.producers(partition), former.producers(partition));
     let (here, there) = described.map_err(|error| anyhow!(error.cause()))?;
-    let eras = era.lineage().into_iter().rev();
-    for (number, is_here) in eras.take_while(|(number, _)| producer_ids::is_carried(id, number + 1)) {
+    let mut seen = BTreeSet::new();
+    for (number, is_here) in era.lineage().into_iter().rev() {
         let (cluster, producers) = if is_here { (present, &here) } else { (former, &there) };
         let producer_id = producer_ids::at_cluster(id, number);
         let is_own = |one: &&Producer| (one.id, one.epoch) == (producer_id, batch.sent.producer_epoch.into());
@@ -75,6 +77,7 @@ async fn search_logs(
             producers
                 .iter()
                 .find(is_own)
+                .filter(|_| seen.insert((is_here, producer_id)))
                 .map(|own| (Log { cluster, partition, producer_id }, own.last_sequence)),
         );
     }

@@ -1,10 +1,11 @@
 //! Places a batch relative to the switch, and gives it its header for the cluster. Makes no request.
 
 use bytes::Bytes;
-use verbatim_batch::{Header, compute_crc};
+use verbatim_batch::Header;
 use verbatim_client::cluster::Partition;
 use verbatim_switch::{Era, Identity, NextSequence};
 
+use super::checksum::with_header;
 use crate::continued::Key;
 use crate::produce::retries::distance;
 
@@ -62,16 +63,12 @@ impl Batch {
         indexes.map(move |index| Key { partition: Partition { topic: topic.clone(), index }, ..own })
     }
 
-    /// Gives its bytes the header for the cluster, unless they have it. A wrong checksum stays wrong.
+    /// Gives its bytes the header for the cluster, unless they have it.
     pub(super) fn rewrite(&self, batch: &[u8]) -> Option<Bytes> {
         if self.header == self.sent {
             return None;
         }
-        let (mut new, mut header) = (batch.to_vec(), self.header);
-        *new.first_chunk_mut()? = header.to_bytes();
-        header.crc ^= compute_crc(batch)? ^ compute_crc(&new)?;
-        *new.first_chunk_mut()? = header.to_bytes();
-        Some(new.into())
+        with_header(batch, self.header).map(Bytes::from)
     }
 }
 

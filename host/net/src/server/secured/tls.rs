@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls_pki_types::{CertificateDer, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::AlertDescription::{
@@ -36,6 +36,7 @@ pub(crate) struct Tls {
 struct Loaded {
     config: Arc<ServerConfig>,
     validity: Option<Validity>,
+    certificate: Option<CertificateDer<'static>>,
 }
 
 #[derive(Debug)]
@@ -125,6 +126,13 @@ impl Tls {
         self.current().validity
     }
 
+    pub(super) fn has_name(&self, host: &str) -> bool {
+        let loaded = self.current();
+        let own = loaded.certificate.as_ref().and_then(|der| webpki::EndEntityCert::try_from(der).ok());
+        own.zip(ServerName::try_from(host).ok())
+            .is_some_and(|(own, name)| own.verify_is_valid_for_subject_name(&name).is_ok())
+    }
+
     /// Encrypts a connection, and returns it with the client's identity according to its certificate.
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<Buffered>, Principal)> {
         let config = Arc::clone(&self.current().config);
@@ -176,6 +184,7 @@ impl Stores {
         let identities = Arc::new(Identities::read(&self.identity)?);
         Ok(Loaded {
             validity: identities.validity(),
+            certificate: identities.certificate(),
             config: Arc::new(builder.with_cert_resolver(identities)),
         })
     }

@@ -20,8 +20,8 @@ pub struct Scan {
 pub struct Scanned {
     /// The number of bytes.
     pub bytes: usize,
-    /// The positions of the wanted fields among them.
-    pub places: Vec<Range<usize>>,
+    /// The names and positions of the wanted fields among them.
+    pub places: Vec<(&'static str, Range<usize>)>,
     /// The size of the contents that follow, if the last bytes are the length of a byte field.
     pub contents: usize,
 }
@@ -40,9 +40,9 @@ impl Scan {
     }
 
     /// Passes the complete fields at the beginning of `bytes`, but no contents of a byte field. The next call gets what follows those.
-    pub fn advance(&mut self, bytes: &[u8], wanted: &str) -> Result<Scanned, ShapeError> {
-        let (wanted, mut scanned) = ([wanted], Scanned::default());
-        let mut walker = Walker { wanted: &wanted, ..Walker::new(self.message, self.version, bytes) };
+    pub fn advance(&mut self, bytes: &[u8], wanted: &[&str]) -> Result<Scanned, ShapeError> {
+        let mut scanned = Scanned::default();
+        let mut walker = Walker { wanted, ..Walker::new(self.message, self.version, bytes) };
         while scanned.contents == 0
             && let Some(step) = self.steps.pop()
         {
@@ -59,7 +59,7 @@ impl Scan {
                 Err(fault) => return Err(fault.into()),
             }
             scanned.bytes = walker.at();
-            scanned.places.extend(walker.places.drain(..).map(|(_, place)| place));
+            scanned.places.append(&mut walker.places);
         }
         Ok(scanned)
     }

@@ -44,9 +44,22 @@ pub(super) async fn write_idempotently(client: Client) {
     let mut producer = Producer::new(client, 11);
     loop {
         producer.client.rest(1_500).await;
-        if producer.identity.0 < 0 || producer.client.random.one_in(40) {
+        if producer.identity.0 < 0
+            || producer.client.random.one_in(if producer.client.has_waves { 10 } else { 40 })
+        {
             let request = message!(InitProducerIdRequest { transactional_id: None });
-            let Some(response) = producer.client.connections.call(BOOTSTRAP_PORT, 4, &request).await else {
+            // Between waves, each cluster issues ids.
+            let known = Vec::from_iter(
+                producer
+                    .client
+                    .leaders
+                    .values()
+                    .filter(|_| producer.client.has_waves)
+                    .map(|leader| leader.port),
+            );
+            let port =
+                if known.is_empty() { BOOTSTRAP_PORT } else { pick(&mut producer.client.random, &known) };
+            let Some(response) = producer.client.connections.call(port, 4, &request).await else {
                 continue;
             };
             producer.client.expect_success(response.error_code, "InitProducerId").await;
@@ -79,12 +92,12 @@ pub(super) async fn write_without_acks(client: Client) {
     }
 }
 
-/// Sends each record once, and only while the gateways must hold or refuse it.
+/// Sends each record once, and only while the gateways must hold or forward it.
 pub(super) async fn stray(client: Client) {
     let mut stranger = Producer::new(client, 9);
     let partitions = stranger.client.partitions().await;
     loop {
-        while !board(|board| board.may_stray && board.is_tempted && !board.are_resting) {
+        while !board(|board| board.is_tempted && !board.are_resting) {
             super::wait(10).await;
         }
         let partition = pick(&mut stranger.client.random, &partitions);
@@ -100,7 +113,7 @@ pub(super) async fn stray(client: Client) {
                 stranger.client.report(Report::Acknowledged { partition, offset: result.base_offset, values })
             }
             Some(result) if !super::is_retriable(result.error_code) => {
-                stranger.client.report(Report::Count("clients: refused writes of a stranger"))
+                stranger.client.expect_success(result.error_code, "a write").await
             }
             _ => stranger.client.has_old_leaders = true,
         }

@@ -24,15 +24,21 @@ impl World {
     /// Judges a request of a client at the moment at which it changes a cluster.
     pub(crate) fn judge_effect(&mut self, side: Side, id: usize, role: Role, effect: Effect) {
         let text = match &effect {
-            Effect::Other(text) => format!("p{id} {}: {role:?} {text}", side.host()),
+            Effect::Other(text) | Effect::Append { text, .. } => {
+                format!("p{id} {}: {role:?} {text}", side.host())
+            }
             _ => format!("p{id} {}: {role:?} causes {effect:?}", side.host()),
         };
         self.journal.note(format_args!("{text}"));
         if let Effect::RefusedWrite { values } = effect {
             self.live.refused.extend(values);
-        } else if self.belongs(role, side) {
+        } else if self.belongs(
+            role,
+            if let Effect::Append { topic, .. } = &effect { Some(topic) } else { None },
+            side,
+        ) {
             self.ledgers.values_mut().for_each(|ledger| ledger.used_at = ledger.home);
-            self.live.has_stranger_written |= role == Role::Stranger;
+
             if self.is_hold_of_others(role) {
                 self.journal.count("clients: changes during the hold of another wave".to_owned());
             }

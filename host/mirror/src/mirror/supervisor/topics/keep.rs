@@ -1,5 +1,6 @@
 //! Checks all topics concurrently, and starts or stops their partitions as soon as their own check has ended.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
@@ -8,6 +9,7 @@ use verbatim_client::cluster::{ClusterError, TopicInfo};
 
 use super::follow::{Check, CheckFindings, Facts};
 use super::{AT_ONCE_MAX, Known, Report, Stage, Topics};
+use crate::direct::DirectConfig;
 use crate::mirror::context::MirrorContext;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::target::{count, fitting};
@@ -20,13 +22,37 @@ const PARTITIONS_MAX: i32 = 100_000;
 type Checked<'a> = (Check<'a>, CheckFindings, Result<(), PartitionError>);
 
 impl Topics {
+    /// Returns the topics that a gateway has deleted in both clusters between two waves. Their names may be used again.
+    async fn deleted_with_copies(&self, present: &[Facts<'_>]) -> Result<Vec<String>, ClusterError> {
+        let present = BTreeSet::from_iter(present.iter().map(|one| (&one.info.name, one.info.id)));
+        let gone = Vec::from_iter(
+            self.known.iter().filter(|(name, known)| !present.contains(&(name, known.topic.id))),
+        );
+        let MirrorContext { admin, config, .. } = &*self.context;
+        let Some(direct) = admin.direct().filter(|_| !gone.is_empty() && !config.once) else {
+            return Ok(Vec::new());
+        };
+        if !DirectConfig::owned_by_target(config.target_config.direct()).await?.has_waves {
+            return Ok(Vec::new());
+        }
+        let copies = direct
+            .claims
+            .states(&Vec::from_iter(gone.iter().map(|(_, known)| known.topic.copy.as_str())))
+            .await?;
+        Ok(gone
+            .into_iter()
+            .filter(|(_, known)| !copies.contains_key(&known.topic.copy))
+            .map(|(name, _)| name.clone())
+            .collect())
+    }
+
     /// Manages these topics.
     ///
     /// # Errors
     /// The target does not list its topics.
     pub(in super::super) async fn keep(&mut self, topics: Vec<Facts<'_>>) -> Result<(), ClusterError> {
         let context = Arc::clone(&self.context);
-        for name in self.copies_again().await {
+        for name in [self.copies_again().await, self.deleted_with_copies(&topics).await?].concat() {
             self.known.remove(&name).inspect(|known| known.stop.cancel());
             context.registry.forget(&name);
         }

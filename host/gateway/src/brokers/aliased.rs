@@ -1,0 +1,71 @@
+//! The ports and names of aliases. They exist only from the first wave on.
+
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use verbatim_net::server::Protection;
+use verbatim_switch::Aliases;
+
+use super::{Brokers, Entrance, Slots, State, bind, slots};
+use crate::broker_ids;
+use crate::config::Role;
+
+impl Brokers {
+    /// Lets the next assignment give a port to the alias of each running broker in this cluster.
+    pub(crate) fn give_aliases(&self, role: Option<Role>) {
+        let state = &mut *self.state();
+        let ids = role.map(|role| state.aliases(role)).unwrap_or_default();
+        state.seen.extend(ids.into_iter().map(|id| (id, Instant::now())));
+        state.aliased = role;
+    }
+
+    pub(crate) fn is_alias(&self, home: Role, entrance: Entrance) -> bool {
+        let state = self.state();
+        state
+            .id_of(entrance)
+            .is_some_and(|id| broker_ids::real(id).is_some() && !state.nodes.contains_key(&(home, id)))
+    }
+
+    /// Finds out which addresses a first wave to this cluster would add, without opening a port.
+    pub(crate) fn foresee_aliases(&self, role: Role, listener: &Protection) -> Aliases {
+        let (state, mut found) = (self.state(), Aliases::default());
+        let ids = state.aliases(role);
+        for (slot, id) in
+            slots::assign(&state.slots, &Slots::new(), &ids).into_iter().filter(|(_, id)| ids.contains(id))
+        {
+            let (host, real) = (self.host_of(id), broker_ids::real(id).unwrap_or(id));
+            if state.nodes.keys().any(|(_, other)| *other == id) {
+                found.problems.push(format!(
+                    "the alias {id} of broker {real} is the id of another broker; migrate without --wave"
+                ));
+            } else if self.names.is_some() {
+                let lacks_name = !listener.has_name(&host) && listener.has_name(&self.host_of(real));
+                found.problems.extend(
+                    lacks_name
+                        .then(|| format!("its certificate lacks the name {host}; add that or a wildcard")),
+                );
+                found.addresses.push(host.into_owned());
+            } else if !self.has_any_ports {
+                let address =
+                    SocketAddr::new(self.bootstrap.ip(), self.bootstrap.port().saturating_add(slot));
+                let error = (self.sockets.is_some() && !state.ports.contains_key(&slot))
+                    .then(|| bind(address).err())
+                    .flatten();
+                found.problems.extend(
+                    error.map(|error| {
+                        format!("waves need {address} for broker {real}; free that port: {error}")
+                    }),
+                );
+                found.addresses.extend(self.shifted(address.port()).map(|port| format!("{host}:{port}")));
+            }
+        }
+        found
+    }
+}
+
+impl State {
+    fn aliases(&self, role: Role) -> Vec<i32> {
+        let running = self.nodes.iter().filter(|((its, _), node)| *its == role && node.is_running);
+        running.map(|((_, id), _)| broker_ids::alias(*id)).collect()
+    }
+}

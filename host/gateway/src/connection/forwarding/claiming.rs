@@ -1,0 +1,147 @@
+//! Chooses the cluster for the names that a request uses first between two waves. What exists at home stays there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use verbatim_net::server::relay::Closed;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::FindCoordinatorRequest;
+use verbatim_switch::{Effect, Era, Eras, KeyType, Resource, Subject, only_while};
+
+use super::admission::{Ticket, enter};
+use super::{Forwarder, upstream};
+use crate::api;
+use crate::shared::Shared;
+use crate::translation::FIND_COORDINATOR_VERSION;
+use crate::upstream::NO_LEASE;
+
+const REMEDY: &str = "Check that the gateway can read and write its own topic. Clients keep trying.";
+
+type Claims<'t> = Vec<(Resource, &'t str, u16)>;
+
+impl Forwarder<'_> {
+    /// Does nothing if a switch comes first.
+    pub(super) async fn claim(&mut self, eras: &Eras, ticket: &Ticket) -> Result<(), Closed> {
+        let (shared, home) = (self.shared, &eras.rest.site);
+        reported(shared, home.read_claims().await)?;
+        let new = ticket
+            .subject
+            .names
+            .iter()
+            .filter(|(resource, name)| !name.is_empty() && !eras.is_known(*resource, name));
+        let (topics, others): (BTreeSet<_>, BTreeSet<_>) =
+            new.partition(|(resource, _)| *resource == Resource::Topic);
+        let mut claims =
+            self.of_topics(eras, ticket, topics.into_iter().map(|(_, name)| name.as_str()).collect()).await?;
+        if !ticket.api.only_reads()
+            && ![api::OFFSET_FETCH, api::DELETE_GROUPS, api::OFFSET_DELETE].contains(&ticket.api.key)
+        {
+            for (resource, name) in others {
+                claims.extend(
+                    self.of_coordinated(eras, *resource, name)
+                        .await?
+                        .map(|era| (*resource, name.as_str(), era)),
+                );
+            }
+        }
+        if claims.is_empty() {
+            return Ok(());
+        }
+        let names = claims.iter().map(|(resource, name, _)| (*resource, (*name).to_owned())).collect();
+        let subject =
+            Arc::new(Subject { application: Arc::clone(&self.application), effect: Effect::Changes, names });
+        let pass = enter(shared, &Ticket { subject, may_begin_transaction: false, ..*ticket }).await?;
+        if pass.eras.latest() != eras.latest() {
+            return Ok(());
+        }
+        let claimed = only_while(|| shared.switch.gate.honors(&pass), home.claim(&claims)).await;
+        reported(shared, claimed.ok_or_else(|| Closed::because(NO_LEASE))?)
+    }
+
+    async fn of_topics<'t>(
+        &mut self,
+        eras: &Eras,
+        ticket: &Ticket,
+        mut topics: Vec<&'t str>,
+    ) -> Result<Claims<'t>, Closed> {
+        let (application, changes) = (Arc::clone(&self.application), !ticket.api.only_reads());
+        let wanted = |topic: &str| eras.for_new(&application, Resource::Topic, topic);
+        topics.retain(|topic| {
+            !topic.starts_with("__")
+                && (changes || ticket.api.key == api::METADATA && eras.is_away(wanted(topic)))
+        });
+        // The brokers may not create a topic on demand, and someone may then create it directly at home. Only transactions are worth that risk.
+        let creates = ticket.may_create_topics && (changes || eras.is_transactional(&application));
+        let (at_home, mut claims) = (self.errors(&eras.rest, &topics).await?, Claims::new());
+        for topic in topics {
+            let era = match at_home.get(topic).copied().flatten() {
+                Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidTopicException) => continue,
+                Some(ErrorCode::UnknownTopicOrPartition)
+                    if creates || self.is_only_away(eras, wanted(topic), topic).await? =>
+                {
+                    wanted(topic)
+                }
+                Some(ErrorCode::UnknownTopicOrPartition) if ticket.api.key == api::CREATE_TOPICS => continue,
+                _ if changes => &eras.rest,
+                _ => continue,
+            };
+            claims.push((Resource::Topic, topic, era.number));
+        }
+        Ok(claims)
+    }
+
+    /// Returns true if someone has created a topic directly at the cluster of a moved application.
+    async fn is_only_away(&mut self, eras: &Eras, era: &Era, topic: &str) -> Result<bool, Closed> {
+        if !eras.is_away(era) || self.shared.switch.directory.is_silent(true) {
+            return Ok(false);
+        }
+        let exists = self.errors(era, &[topic]).await?.into_values().eq([Some(ErrorCode::None)]);
+        Ok(exists
+            && reported(self.shared, era.site.copies_among(&eras.rest.site, &[topic]).await)?.is_empty())
+    }
+
+    async fn errors(
+        &mut self,
+        era: &Era,
+        topics: &[&str],
+    ) -> Result<BTreeMap<String, Option<ErrorCode>>, Closed> {
+        if topics.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let described =
+            self.describe(era, topics.iter().map(|name| (*name).to_owned()).collect()).await?.topics;
+        Ok(described
+            .into_iter()
+            .map(|one| (one.name.unwrap_or_default().to_string(), ErrorCode::from_number(one.error_code)))
+            .collect())
+    }
+
+    /// Returns `None` if the client may not use a group or a transactional id, so that it cannot fill the topic of the gateways.
+    async fn of_coordinated(
+        &mut self,
+        eras: &Eras,
+        resource: Resource,
+        name: &str,
+    ) -> Result<Option<u16>, Closed> {
+        let kind = if resource == Resource::Group { KeyType::Group } else { KeyType::Transaction };
+        let request =
+            FindCoordinatorRequest::default().with_key_type(kind as i8).with_key(name.to_owned().into());
+        let found =
+            self.session.look_up(&eras.rest, FIND_COORDINATOR_VERSION, request).await.map_err(upstream)?;
+        let denials = [ErrorCode::GroupAuthorizationFailed, ErrorCode::TransactionalIdAuthorizationFailed];
+        if denials.map(ErrorCode::number).contains(&found.error_code) {
+            return Ok(None);
+        }
+        let wanted = eras.for_new(&self.application, resource, name);
+        let stays =
+            eras.is_away(wanted) && reported(self.shared, eras.rest.site.has_state_of(resource, name).await)?;
+        Ok(Some(if stays { eras.rest.number } else { wanted.number }))
+    }
+}
+
+/// Closes the connection on a failure, because an error for single partitions would let later requests overtake.
+fn reported<T>(shared: &Shared, result: anyhow::Result<T>) -> Result<T, Closed> {
+    let result = result.map_err(|error| format!("it is unknown which cluster owns a new name: {error:#}"));
+    shared.problems.set("new names", result.as_ref().err(), REMEDY);
+    result.map_err(Closed::because)
+}

@@ -1,0 +1,142 @@
+//! The changes that concern both clusters: those of users, permissions and quotas, and those of topics with their placeholders.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use verbatim_net::server::relay::Closed;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::error::describe;
+use verbatim_protocol::names::all_of;
+use verbatim_protocol::shape::fields::Fields;
+
+use super::Joining;
+use crate::field;
+use crate::items::{Items, Named};
+use crate::translation::errors;
+
+const TOPICS: Items = Items::Topics;
+const RESOURCE_NOT_FOUND: i16 = 91;
+/// The results with which a cluster has what was asked for, or has no use for it.
+const HARMLESS: [i16; 5] = [
+    0,
+    RESOURCE_NOT_FOUND,
+    ErrorCode::SecurityDisabled.number(),
+    ErrorCode::UnknownTopicOrPartition.number(),
+    ErrorCode::UnknownTopicId.number(),
+];
+/// The time for which a client waits for placeholders. The gateways complete them anyway.
+const PLACEHOLDERS_MAX: Duration = Duration::from_secs(2);
+
+impl Joining<'_, '_> {
+    /// Returns the response of the first cluster, unless only the second one refuses.
+    pub(super) async fn change_both(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        let ours = self.ask(false, request.clone()).await?;
+        if errors(&ours).all(|code| code != 0 && code != RESOURCE_NOT_FOUND) {
+            return Ok(ours);
+        }
+        let theirs = self.ask(true, request.clone()).await;
+        let Some(why) = failure(&theirs, &ours) else { return Ok(ours) };
+        let (from, to) = (self.era(false).site.address(), self.era(true).site.address());
+        let problem = format!("a change of ACLs, quotas or users has reached {from}, but not {to}: {why}");
+        self.shared.problems.set("partial change", Some(problem), "Remove the cause, and repeat the change.");
+        theirs
+    }
+
+    /// Leaves the defaults of the cluster that is away as they are, because they may apply to the topics of strangers.
+    pub(super) async fn configure(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        let response = self.by_owner(Items::Configs, request).await?;
+        let has_changed_defaults = Items::Configs
+            .of(&response)
+            .into_iter()
+            .zip(errors(&response))
+            .any(|result| result == (Named::Cluster, 0));
+        if has_changed_defaults && request.number(field::VALIDATE_ONLY) == Some(0) {
+            let (from, to) = (self.era(false).site.address(), self.era(true).site.address());
+            let problem = format!("a change of the whole cluster's configs has reached {from}, but not {to}");
+            let remedy =
+                "Repeat it directly at that cluster. Also change the moved topics that have their own value.";
+            self.shared.problems.set("broker defaults", Some(problem), remedy);
+        }
+
+        Ok(response)
+    }
+
+    pub(super) async fn create(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        let response = self.by_owner(TOPICS, request).await?;
+        if errors(&response).any(|code| code == 0) && !self.shared.switch.directory.is_silent(true) {
+            _ = timeout(PLACEHOLDERS_MAX, self.shared.switch.complete_placeholders(self.eras, &[])).await;
+        }
+        Ok(response)
+    }
+
+    /// Deletes topics with their placeholders, and so the commits of the other cluster's groups.
+    pub(super) async fn delete_topics(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        // The origin of a topic that has returned is unknown once it is deleted.
+        let copies = self.copies_among(request).await?;
+        let response = self.by_owner(TOPICS, request).await?;
+        let results = TOPICS.of(&response).into_iter().zip(errors(&response));
+        let deleted = results
+            .filter_map(|result| if let (Named::Name(_, name), 0) = result { Some(name) } else { None });
+        let (moved, others): (Vec<_>, Vec<_>) =
+            deleted.partition(|name| self.eras.is_away(self.eras.of_topic(name)));
+        self.delete_placeholders(false, request, moved.into_iter().map(str::to_owned).collect()).await;
+        let own = others.into_iter().filter_map(|name| copies.get(name).cloned()).collect();
+        self.delete_placeholders(true, request, own).await;
+        Ok(response)
+    }
+
+    /// Fails unless both clusters answer. Commits that outlive their topic would make groups skip records of its successor.
+    async fn copies_among(&mut self, request: &Fields) -> Result<BTreeSet<String>, Closed> {
+        let names = Vec::from_iter(TOPICS.of(request).into_iter().filter_map(|item| self.topic_name(item)));
+        let (names, away) = (Vec::from_iter(names.iter().map(String::as_str)), &self.era(true).site);
+        let found = match self.shared.switch.directory.refresh(self.eras).await {
+            Ok(()) => away.copies_among(&self.eras.rest.site, &names).await,
+            Err(error) => Err(error),
+        };
+        let found = found.map_err(|error| format!("{} was not deleted: {error:#}", all_of(&names)));
+        let remedy = "Between waves, deleting a topic needs both clusters. Remove the cause, and repeat it.";
+        self.shared.problems.set("topic deletion", found.as_ref().err(), remedy);
+        found.map_err(Closed::because)
+    }
+
+    async fn delete_placeholders(&mut self, is_away: bool, request: &Fields, topics: BTreeSet<String>) {
+        if topics.is_empty() {
+            return;
+        }
+        let own =
+            TOPICS.filtered(request, |item| self.topic_name(item).is_some_and(|name| topics.contains(&name)));
+        if let Some(why) = failure(&self.ask(is_away, own).await, request) {
+            self.report_remaining(is_away, &all_of(topics), &why);
+        }
+    }
+
+    fn topic_name(&self, item: Named<'_>) -> Option<String> {
+        match item {
+            Named::TopicId(id) => self.shared.switch.directory.name_of(self.eras, id),
+            Named::Name(_, name) => Some(name.to_owned()),
+            Named::Broker(_) | Named::Cluster => None,
+        }
+    }
+
+    fn report_remaining(&self, is_away: bool, topics: &str, why: &str) {
+        let problem = format!(
+            "it was deleted, but {} may still have its placeholder, with commits: {why}",
+            self.era(is_away).site.address()
+        );
+        self.shared.problems.set(
+            &format!("topic {topics}"),
+            Some(problem),
+            "Delete it directly at that cluster, before the name is used again.",
+        );
+    }
+}
+
+/// Describes an error that the first message does not have.
+fn failure(second: &Result<Fields, Closed>, first: &Fields) -> Option<String> {
+    let known = BTreeSet::from_iter(errors(first).chain(HARMLESS));
+    match second {
+        Ok(response) => errors(response).find(|code| !known.contains(code)).map(describe),
+        Err(_) => Some("it has not answered, or has refused the login".to_owned()),
+    }
+}

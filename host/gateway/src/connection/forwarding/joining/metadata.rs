@@ -1,0 +1,140 @@
+//! Describes both clusters as one. The partitions of a cluster that does not answer are offline, like those of a dead broker.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use verbatim_net::server::relay::Closed;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use verbatim_protocol::shape::fields::Fields;
+
+use super::{Joining, in_order};
+use crate::connection::editing::decoded;
+use crate::field;
+use crate::items::{Items, Named};
+use crate::translation::{self, topic_ids};
+
+const TOPICS: Items = Items::Topics;
+const CLAIMS_MAX: Duration = Duration::from_secs(1);
+
+impl Joining<'_, '_> {
+    pub(super) async fn metadata(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        let is_away = self.has_chosen_away();
+        let near = self.ask(is_away, self.part(TOPICS, request, is_away)).await?;
+        let far = self.describe_other(self.part(TOPICS, request, !is_away)).await?;
+        let (home, away) = if is_away { (far, near) } else { (near, far) };
+        let joined = self.by_topic(&home, &away).await.joined(&[field::BROKERS], &away);
+        Ok(in_order(TOPICS, request, &joined))
+    }
+
+    /// Sends the whole request to both clusters, because its cursor must name one of its topics.
+    pub(super) async fn page_of_partitions(&mut self, request: &Fields) -> Result<Fields, Closed> {
+        let is_away = self.has_chosen_away();
+        let (near, far) =
+            (self.ask(is_away, request.clone()).await?, self.describe_other(request.clone()).await?);
+        let (home, away) = if is_away { (far, near) } else { (near, far) };
+        let mut joined = self.by_topic(&home, &away).await;
+        let [page, other] = [joined.clone(), away]
+            .map(|one| decoded::<DescribeTopicPartitionsRequest>(self.sent, one.into_frame()));
+        joined.replace_body(&shortened(page?, other?)).map_err(Closed::because)?;
+        Ok(joined)
+    }
+
+    async fn by_topic(&mut self, home: &Fields, away: &Fields) -> Fields {
+        let is_new =
+            |item| matches!(item, Named::Name(resource, name) if !self.eras.is_known(resource, name));
+        if self.sent.names().next().is_none()
+            && TOPICS.of(home).into_iter().chain(TOPICS.of(away)).any(is_new)
+        {
+            // After a failure, a new topic is only listed later.
+            _ = timeout(CLAIMS_MAX, self.eras.rest.site.read_claims()).await;
+        }
+        self.part(TOPICS, home, false).joined(TOPICS.array(), &self.part(TOPICS, away, true))
+    }
+
+    /// Asks the cluster that the client has not chosen. The placeholders stand in for its topics, so the permissions still apply.
+    async fn describe_other(&mut self, mut request: Fields) -> Result<Fields, Closed> {
+        let is_away = !self.has_chosen_away();
+        if !self.shared.switch.directory.is_silent(is_away)
+            && self.eras.failure.is_none()
+            && let Ok(response) = self.ask(is_away, request.clone()).await
+        {
+            return Ok(response);
+        } else if !is_away {
+            return Err(Closed::because("the cluster with the route does not answer"));
+        }
+        request.set(field::ALLOW_AUTO_TOPIC_CREATION, 0);
+        let mut response = self.ask(false, request).await?.with_items(&[field::BROKERS], []);
+        response
+            .change_uuids(field::TOPIC_ID, |id| topic_ids::at_owner(self.shared, self.eras, id).unwrap_or(0));
+        remove_leaders(&mut response);
+        Ok(response)
+    }
+}
+
+fn remove_leaders(response: &mut Fields) {
+    let mut codes = Vec::new();
+    for one in response.all(&[field::ERROR_CODE, field::LEADER_ID]) {
+        match (one.name, codes.last_mut()) {
+            (field::LEADER_ID, Some(code)) => *code = ErrorCode::LeaderNotAvailable.number().into(),
+            _ => codes.push(one.number()),
+        }
+    }
+    translation::replace_numbers(response, &[field::ERROR_CODE], codes);
+    response.change_numbers(&[field::LEADER_ID, field::LEADER_EPOCH], |_| -1);
+}
+
+/// Ends a joined page where the first of the two clusters has ended its own.
+fn shortened(
+    mut page: DescribeTopicPartitionsResponse,
+    other: DescribeTopicPartitionsResponse,
+) -> DescribeTopicPartitionsResponse {
+    let cursors = page.next_cursor.take().into_iter().chain(other.next_cursor);
+    page.next_cursor = cursors.min_by_key(|one| (one.topic_name.clone(), one.partition_index));
+    page.topics.sort_by(|one, other| one.name.cmp(&other.name));
+    if let Some(end) = &page.next_cursor {
+        let end = (Some(&end.topic_name), end.partition_index);
+        page.topics.retain_mut(|topic| {
+            topic.partitions.retain(|one| (topic.name.as_ref(), one.partition_index) < end);
+            topic.name.as_ref() < end.0 || !topic.partitions.is_empty()
+        });
+    }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use verbatim_protocol::messages::TopicName;
+    use verbatim_protocol::messages::describe_topic_partitions_response::{
+        Cursor, DescribeTopicPartitionsResponsePartition as Described,
+        DescribeTopicPartitionsResponseTopic as Topic,
+    };
+
+    use super::*;
+
+    fn page(
+        topics: &[(&'static str, i32)],
+        next: Option<(&'static str, i32)>,
+    ) -> DescribeTopicPartitionsResponse {
+        let topics = topics.iter().map(|&(name, count)| {
+            Topic::default().with_name(Some(TopicName(name.into()))).with_partitions(
+                (0..count).map(|index| Described::default().with_partition_index(index)).collect(),
+            )
+        });
+        let next = next.map(|(name, index)| {
+            Cursor::default().with_topic_name(TopicName(name.into())).with_partition_index(index)
+        });
+        DescribeTopicPartitionsResponse::default().with_topics(topics.collect()).with_next_cursor(next)
+    }
+
+    #[test]
+    fn a_page_ends_at_the_earlier_cursor() {
+        let joined = page(&[("b", 3), ("c", 1), ("a", 2)], Some(("c", 1)));
+        assert_eq!(
+            shortened(joined.clone(), page(&[], Some(("b", 2)))),
+            page(&[("a", 2), ("b", 2)], Some(("b", 2)))
+        );
+        assert_eq!(shortened(joined.clone(), page(&[], Some(("b", 0)))), page(&[("a", 2)], Some(("b", 0))));
+        assert_eq!(shortened(joined, page(&[], None)), page(&[("a", 2), ("b", 3), ("c", 1)], Some(("c", 1))));
+    }
+}

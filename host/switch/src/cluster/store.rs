@@ -1,0 +1,271 @@
+//! The topic that the gateways of a cluster share. The crate of the gateway describes the keys outside of `switch/`.
+//!
+//! | key after `switch/` | value, as JSON |
+//! |---|---|
+//! | `route/STEP/TRY` | the register with the [`Route`](crate::Route) |
+//! | `gateway/ID/STEP` | the report of a gateway that follows this step |
+//! | `standby/CLUSTER/KEY` | a record of another cluster's rules, as it is there |
+//! | `last/CLUSTER/ID/TRY/PIECE` | a piece of the last report of a gateway that has lost another cluster |
+//! | `other-era` | the latest era of the cluster whose rules it has, unless that is 0 |
+//! | `origin` | the cluster from which the rules in force were copied |
+//! | `lost`, `accepted` | the sign of lost records, and the log start at which the operator has accepted a loss |
+//! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
+//! | `used/access/APPLICATION OPERATION NAME` | the same for one application, with tabs between the parts |
+//! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
+//! | `era/ERA/placement/ATTEMPT/PIECE` | a piece of the placement of all waves after the switch to this era |
+//! | `era/ERA/complete` | the sign that a command has completed the return to this era |
+//! | `claim/KIND/NAME/1/TRY` | the register with the era of a name that was first used between two waves |
+//! | `owner/TOPIC/1/TRY` | the register in which 4e9217dd has the cluster of such a topic |
+//! | `placeholder/TOPIC` | the sign that a gateway has created this topic as an empty placeholder |
+//! | `commits/GROUP` | the commits of a group that the other cluster owns |
+//! | `era/ERA/retired/USER` | the sign that a password has changed here, so that the one of the former cluster is refused |
+//! | `era/ERA/lost/PIECE` | a piece of the [`Losses`](crate::Losses) of a fail-over |
+//! | `era/ERA/idle/ROUND/TRANSACTIONAL-ID` | a [`Transactor`](crate::Transactor) from before the hold |
+//! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
+//! | `era/ERA/group/GROUP/present/MEMBER`, `../committed/MEMBER`, `../revoked/MEMBER` | the progress of its members |
+//! | `era/ERA/group/GROUP/reset/TOPIC/PARTITION` | the client that is about to reset its position there |
+//!
+//! A [register](table::register) changes only by compare-and-set.
+
+mod combining;
+mod content;
+mod log_end;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition};
+pub use verbatim_client::table::Entry;
+use verbatim_client::table::register::{Proposal, proposal_key, step_of};
+use verbatim_client::table::{self, Position};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+
+use self::combining::Combiner;
+pub(crate) use self::content::{
+    ACCEPTED, ANNOUNCED, Content, LAST_REPORTS, OTHER_ERA, REGISTRATIONS, STANDBY, is_rule,
+};
+use self::content::{Changes, Record};
+use crate::lock;
+
+/// The size of a batch, unless one record is larger.
+pub(crate) const BATCH_BYTES: usize = 512 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    reading: Cluster,
+    /// Has its own connections, because a write waits for replicas and for quotas.
+    writing: Cluster,
+    combiner: Combiner,
+    is_prepared: AtomicBool,
+    /// Locked while the topic is read. Has the time at which the last read began.
+    read: tokio::sync::Mutex<Option<Instant>>,
+    content: Mutex<Content>,
+}
+
+/// The value of a register.
+pub(crate) struct Current<T> {
+    pub(crate) step: u64,
+    /// The time since this process has read it first.
+    pub(crate) age: Duration,
+    pub(crate) value: T,
+}
+
+impl Store {
+    pub(crate) fn new(config: &ClusterConfig) -> Self {
+        let [reading, writing] = [config; 2].map(|config| Cluster::new(config.clone()));
+        let (combiner, is_prepared, read, content) = Default::default();
+        Self { reading, writing, combiner, is_prepared, read, content }
+    }
+
+    /// Returns the topic as it was read last.
+    pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
+        lock(&self.content)
+    }
+
+    /// Reads all records that were acknowledged before this call, unless the content says that the leader lags.
+    pub(crate) async fn sync(&self) -> anyhow::Result<()> {
+        let (asked, mut last) = (Instant::now(), self.read.lock().await);
+        if last.is_some_and(|begun| begun > asked) {
+            return Ok(());
+        }
+        let (begun, from) = (Instant::now(), self.content().position.unwrap_or_default());
+        let read = async {
+            let end = log_end::find(&self.reading, &partition(), from.offset).await?;
+            let read =
+                table::read_below::<Changes>(&self.reading, &partition(), from, Some(end.offset)).await?;
+            let start = if read.is_whole { self.log_start().await? } else { 0 };
+            Ok((read, start, end.is_lagging))
+        };
+        let (read, start, is_lagging) = read.await.map_err(|error| self.explained(&error))?;
+        let mut content = self.content();
+        content.is_replaced |= !from.topic_id.is_nil() && from.topic_id != read.position.topic_id;
+        ensure!(
+            !content.is_replaced && from.offset <= read.position.offset,
+            "the topic {GATEWAYS_TOPIC} at {} was replaced or has lost records: restart all gateways",
+            self.address()
+        );
+        content.apply(read);
+        (content.start, content.is_lagging, *last) = (content.start.max(start), is_lagging, Some(begun));
+        Ok(())
+    }
+
+    /// Finds out whether records were deleted. The read in between has the records that a cleaner has kept instead.
+    pub(crate) async fn sync_start(&self) -> anyhow::Result<()> {
+        let start = self.log_start().await.map_err(|error| self.explained(&error))?;
+        self.sync().await?;
+        let mut content = self.content();
+        content.start = content.start.max(start);
+        Ok(())
+    }
+
+    async fn log_start(&self) -> Result<i64, ClusterError> {
+        table::offset(&self.reading, &partition(), At::Earliest).await
+    }
+
+    /// Writes records in their order, and reads them.
+    pub(crate) async fn write(&self, entries: &[Entry]) -> anyhow::Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        self.append(entries).await.map_err(|error| self.explained(&error))?;
+        self.sync().await
+    }
+
+    /// Does the same in one request with the records of concurrent callers. They may be split between two batches.
+    pub(crate) async fn write_combined(&self, entries: Vec<Entry>) -> anyhow::Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let written = self.combiner.write(entries, |all| async move { self.append(&all).await }).await;
+        written.map_err(|error| self.explained(&error))?;
+        self.sync().await
+    }
+
+    async fn append(&self, entries: &[Entry]) -> Result<(), ClusterError> {
+        table::write_entries(&self.writing, &partition(), entries, BATCH_BYTES).await
+    }
+
+    /// Returns true if the cluster denies this user the topic.
+    pub(crate) async fn is_denied(&self) -> bool {
+        let read = table::read::<Changes>(&self.reading, &partition(), Position::default()).await;
+        read.is_err_and(|error| error.is_unauthorized())
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        serde_json::from_slice(&self.content().records.get(key)?.value).ok()
+    }
+
+    /// Returns the time since this process has read the last record with this key.
+    pub(crate) fn age(&self, key: &str) -> Option<Duration> {
+        Some(self.content().records.get(key)?.read.elapsed())
+    }
+
+    /// Returns the keys with this beginning, and their values.
+    pub(crate) fn under(&self, prefix: &str) -> BTreeMap<String, Bytes> {
+        self.records_under(prefix).into_iter().map(|(key, record)| (key, record.value)).collect()
+    }
+
+    /// Returns the records that delete all keys with this beginning.
+    pub(crate) fn removal(&self, prefix: &str) -> Vec<Entry> {
+        self.content().under(prefix).map(|(key, _)| (key.clone(), None)).collect()
+    }
+
+    /// Reads a value that was stored as [`pieces`].
+    pub(crate) fn whole<T: DeserializeOwned>(&self, prefix: &str) -> anyhow::Result<T> {
+        decode(prefix, &Vec::from_iter(self.under(prefix).into_values()).concat())
+    }
+
+    fn records_under(&self, prefix: &str) -> Vec<(String, Record)> {
+        self.content().under(prefix).map(|(key, record)| (key.clone(), record.clone())).collect()
+    }
+
+    /// Returns the value of the register whose keys have this beginning.
+    pub(crate) fn current<T: DeserializeOwned>(&self, register: &str) -> anyhow::Result<Option<Current<T>>> {
+        let mut records = self.records_under(register);
+        records.sort_by_key(|(_, record)| record.offset);
+        let proposals = records
+            .into_iter()
+            .filter_map(|(key, value)| Some(Proposal { step: step_of(register, &key)?, value }));
+        let Some(Proposal { step, value: first }) = proposals.reduce(Proposal::against) else {
+            return Ok(None);
+        };
+        Ok(Some(Current { step, age: first.read.elapsed(), value: decode(register, &first.value)? }))
+    }
+
+    /// Proposes the value of a step. Returns true if it is current afterwards. After an error, it may still win.
+    pub(crate) async fn propose<T: Serialize + DeserializeOwned + PartialEq>(
+        &self,
+        register: &str,
+        step: u64,
+        value: &T,
+    ) -> anyhow::Result<bool> {
+        self.write(&self.replacement(register, step, value)).await?;
+        self.is_current(register, step, value)
+    }
+
+    /// Returns the records that propose the value of a step, and then delete the earlier steps.
+    pub(crate) fn replacement(&self, register: &str, step: u64, value: &impl Serialize) -> Vec<Entry> {
+        let earlier = self.under(register).into_keys().filter(|key| step_of(register, key) < Some(step));
+        [proposal(register, step, value)].into_iter().chain(earlier.map(|key| (key, None))).collect()
+    }
+
+    pub(crate) fn is_current<T: DeserializeOwned + PartialEq>(
+        &self,
+        register: &str,
+        step: u64,
+        value: &T,
+    ) -> anyhow::Result<bool> {
+        Ok(self
+            .current::<T>(register)?
+            .is_some_and(|current| current.step == step && current.value == *value))
+    }
+
+    fn address(&self) -> String {
+        self.reading.config().bootstrap.join(",")
+    }
+
+    fn explained(&self, error: &ClusterError) -> anyhow::Error {
+        let (address, cause) = (self.address(), error.cause());
+        match error {
+            ClusterError::Unknown(_) => anyhow!("the topic {GATEWAYS_TOPIC} is missing at {address}"),
+            _ if error.is_unauthorized() => anyhow!(
+                "cannot use the topic {GATEWAYS_TOPIC} at {address}: {cause}; grant this user Create, Read, Write and DescribeConfigs on it"
+            ),
+            _ => anyhow!("cannot use the topic {GATEWAYS_TOPIC} at {address}: {cause}"),
+        }
+    }
+}
+
+pub(crate) fn entry(key: String, value: &impl Serialize) -> Entry {
+    (key, Some(serde_json::to_vec(value).unwrap_or_default().into()))
+}
+
+/// Returns the record that proposes the value of a register's step.
+pub(crate) fn proposal(register: &str, step: u64, value: &impl Serialize) -> Entry {
+    entry(proposal_key(register, step), value)
+}
+
+/// Returns the records of a value that may be too large for one.
+pub(crate) fn pieces(prefix: &str, value: &impl Serialize) -> anyhow::Result<Vec<Entry>> {
+    let whole = Bytes::from(serde_json::to_vec(value)?);
+    let pieces = whole.chunks(BATCH_BYTES).enumerate();
+    Ok(pieces.map(|(number, piece)| (format!("{prefix}{number:06}"), Some(whole.slice_ref(piece)))).collect())
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> anyhow::Result<T> {
+    serde_json::from_slice(value).with_context(|| {
+        format!("the record {key} in {GATEWAYS_TOPIC} is damaged, or needs a later release of Verbatim")
+    })
+}
+
+fn partition() -> Partition {
+    Partition { topic: GATEWAYS_TOPIC.to_owned(), index: 0 }
+}

@@ -1,0 +1,9 @@
+//! The part of the command: it chooses what moves, takes the steps of a switch, and fails over.
+
+pub(crate) mod cut_over;
+pub(crate) mod fail_over;
+pub(crate) mod leaving;
+pub(crate) mod mirrors;
+pub(crate) mod movement;
+pub(crate) mod survey;
+pub(crate) mod waves;

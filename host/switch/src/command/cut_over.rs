@@ -1,0 +1,321 @@
+//! The command's part in a switch. Each step can be dropped at any time: the gateways then end the attempt by themselves.
+
+mod abilities;
+mod adoption;
+mod arrival;
+mod choosing;
+mod findings;
+mod forecast;
+mod gap;
+mod handing_over;
+mod holding;
+mod next_handover;
+mod obstacles;
+mod old_clusters;
+mod preparing;
+mod steps;
+mod suspending;
+mod wave;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use tokio::time::{Instant, sleep};
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+
+use self::abilities::Abilities;
+use self::adoption::Adoption;
+pub use self::choosing::WaveRequest;
+pub use self::findings::Findings;
+use self::forecast::Forecast;
+use self::gap::Gap;
+use crate::cluster::link::ClusterLink;
+use crate::command::leaving::Leaving;
+use crate::command::movement::Movement;
+use crate::command::survey::{Scope, Survey};
+use crate::command::waves::Waves;
+use crate::gateway::gate::only_while;
+use crate::records::moving_set::MovingSet;
+use crate::records::placement::{Placement, Template};
+use crate::records::report::Report;
+use crate::records::route::{Placed, Route, Stage};
+use crate::records::settlement;
+use crate::records::usage::Resource;
+use crate::{lock, named};
+
+const PAUSE: Duration = Duration::from_millis(200);
+/// The time in which an attempt must end despite errors, and in which gateways report a change.
+const PATIENCE: Duration = Duration::from_secs(30);
+const REPORTED_MAX: Duration = Duration::from_secs(6);
+const OVERTAKEN: &str =
+    "another command has moved a wave meanwhile; check the new plan, and repeat this command";
+
+#[derive(Debug)]
+pub struct CutOver {
+    source: Arc<ClusterLink>,
+    target: Arc<ClusterLink>,
+    /// The one with the route. It is the target only for the return of a wave while the rest is there.
+    home: Arc<ClusterLink>,
+    /// What [`Self::choose`] has found, and the placement for which that holds.
+    moving_set: MovingSet,
+    movement: Option<Movement>,
+    order: Waves,
+    placed: Option<Placed>,
+    placement: Placement,
+    template: Template,
+    /// The longest hold that the operator accepts.
+    hold: Duration,
+    progress: Mutex<Progress>,
+    adoption: Mutex<Adoption>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The last step that this command has proposed, with the attempt as far as it is prepared.
+    route: Route,
+    /// The time since which it is known to be stored, and that at which the first clients were delayed.
+    advanced: Option<Instant>,
+    held: Option<Instant>,
+    waits_for: Option<String>,
+    /// The last stable offsets of the partitions that the moving applications use, before the hold.
+    ends: BTreeMap<Partition, i64>,
+    /// The offset below which the source's uses are at the target.
+    copied: i64,
+    gap: Gap,
+}
+
+impl CutOver {
+    pub fn new(source: &ClusterConfig, target: &ClusterConfig, hold: Duration) -> Self {
+        let [source, target] = [source, target].map(|config| Arc::new(ClusterLink::new(config)));
+
+        Self {
+            home: Arc::clone(&source),
+            source,
+            target,
+            moving_set: MovingSet::default(),
+            movement: None,
+            order: Waves::default(),
+            placed: None,
+            placement: Placement::default(),
+            template: Template::default(),
+            hold,
+            progress: Mutex::default(),
+            adoption: Mutex::default(),
+        }
+    }
+
+    /// Returns the reason for which the running step waits.
+    pub fn waits_for(&self) -> Option<String> {
+        lock(&self.progress).waits_for.clone()
+    }
+
+    /// Returns the longest hold of this attempt.
+    pub fn hold_max(&self) -> Duration {
+        Duration::from_millis(lock(&self.progress).route.attempt.hold_ms)
+    }
+
+    /// Returns the time from the beginning of the hold to its limit.
+    pub fn hold_time(&self) -> Option<std::ops::Range<Instant>> {
+        let progress = lock(&self.progress);
+        progress.held.map(|held| held..held + Duration::from_millis(progress.route.attempt.hold_ms))
+    }
+
+    /// Lets work take its steps only until the limit of the hold. After that, another command may have moved the same clients.
+    pub async fn while_held<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let is_held = || self.hold_time().is_some_and(|time| Instant::now() < time.end);
+        only_while(is_held, work).await.context("the hold has ended")?
+    }
+
+    /// Looks at the gateways and their clients. Changes nothing.
+    pub fn plan<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<Findings>> {
+        Box::pin(async move {
+            let begun = Instant::now();
+            self.first_route().await?;
+            loop {
+                let route = self.home.read_route().await?;
+                let (has_moved, needs_topics) = (
+                    self.has_moved(&route)?,
+                    self.movement.as_ref().is_none_or(|wave| !wave.topics.is_empty()),
+                );
+                if has_moved || route.stage >= Stage::Promoting || needs_topics && scope.topics.is_empty() {
+                    let found = findings::of_earlier_run(
+                        &route,
+                        scope,
+                        self.target.id().await?,
+                        &self.moving_set,
+                        has_moved,
+                    );
+                    let waves = self.movement.as_ref().map(|_| self.order.clone()).unwrap_or_default();
+                    return Ok(found.with_waves(waves));
+                }
+                ensure!(route.placed == self.placed, OVERTAKEN);
+                let mut reports = self.reports(&route)?;
+                // The last start of a gateway replaces those that were killed.
+                reports.sort_by_key(|report| (report.address.clone(), std::cmp::Reverse(report.at_ms)));
+                reports.dedup_by_key(|report| report.address.clone());
+                ensure!(self.home.has_running(|report| report.era == route.era).await?, self.no_gateway());
+                if reports.iter().any(Report::is_recent) {
+                    reports.retain(Report::is_recent);
+                }
+                let (found, _) = self.examine(&self.leaving(&route)?, &route, &reports, scope).await?;
+                // The operator may just have removed a cause.
+                let is_final = |report: &Report| {
+                    report.checked.as_ref().is_some_and(|checked| checked.problems.is_empty())
+                };
+                if reports.iter().all(is_final) || begun.elapsed() > REPORTED_MAX {
+                    return Ok(found);
+                }
+                sleep(PAUSE).await;
+            }
+        })
+    }
+
+    /// Reads the source's route, unless no gateway has ever known that cluster.
+    async fn first_route(&self) -> anyhow::Result<Route> {
+        let listed = self.source.cluster.topics(Topics::Named(&[GATEWAYS_TOPIC.to_owned()])).await;
+        ensure!(!self.source.with_address(listed)?.is_empty(), self.no_gateway());
+        self.source.read_route().await
+    }
+
+    fn no_gateway(&self) -> String {
+        format!(
+            "no gateway serves {0}; start `verbatim gateway --bootstrap-server {0} --target {1}`, and let the applications use it",
+            self.home.address(),
+            self.other().address()
+        )
+    }
+
+    /// Returns the cluster without the route.
+    fn other(&self) -> &ClusterLink {
+        if Arc::ptr_eq(&self.home, &self.source) { &self.target } else { &self.source }
+    }
+
+    fn leaving(&self, route: &Route) -> anyhow::Result<Leaving<'_>> {
+        Leaving::new(&self.source, &self.home, route, &self.moving_set)
+    }
+
+    /// Returns the moving names whose last use has at least this offset.
+    fn used(&self, resource: Resource, offset: i64) -> BTreeSet<String> {
+        self.home.used_by(&self.moving_set, &self.placement, resource, offset)
+    }
+
+    /// Returns true if this route has all that this command moves at the target.
+    fn has_moved(&self, route: &Route) -> anyhow::Result<bool> {
+        Ok(match &self.moving_set {
+            MovingSet::Wave(share) => share.pending(&self.home.placement(route)?).is_empty(),
+            _ => route.stage == Stage::Left,
+        })
+    }
+
+    /// Returns the topics whose clients wait at running gateways for a switch to the target, if this user may know them.
+    pub async fn awaiting_switch(&self) -> anyhow::Result<BTreeSet<String>> {
+        let route = match self.source.read_route().await {
+            Err(_) if self.source.store.is_denied().await => return Ok(BTreeSet::new()),
+            route => route?,
+        };
+        let target = self.target.with_address(self.target.cluster.id().await)?;
+        let waits = |report: &Report| {
+            report.era == route.era
+                && report.checked.as_ref().is_some_and(|checked| target.is_some() && checked.target == target)
+        };
+        if route.stage != Stage::Left && self.source.has_running(waits).await? {
+            return Ok(self.source.used_since(Resource::Topic, 0));
+        }
+        if target.is_some() { self.topics_of_waves(&route).await } else { Ok(BTreeSet::new()) }
+    }
+
+    async fn examine(
+        &self,
+        leaving: &Leaving<'_>,
+        route: &Route,
+        reports: &[Report],
+        scope: &Scope,
+    ) -> anyhow::Result<(Findings, Survey)> {
+        if !Arc::ptr_eq(&self.home, &self.source) {
+            // It has the progress of the groups.
+            self.source.store.sync().await?;
+        }
+        let (of_versions, ids) = (self.check_versions().await?, self.moving_ids());
+        let (mut survey, needs) =
+            tokio::try_join!(Survey::read(leaving, scope, &ids), self.needs(route, scope))?;
+        needs.iter().for_each(|needs| needs.restrict(&mut survey));
+        let mut found = findings::of_clients(&survey, leaving, scope).with_waves(self.order.clone());
+        found.problems.extend(needs.and_then(|needs| needs.problem));
+        let (ours, theirs) =
+            tokio::join!(Abilities::read(&self.source, None), Abilities::read(&self.target, Some(&survey)));
+        found.problems.extend(theirs.lacking(&ours, &survey, reports));
+        found.notes.extend(theirs.differences(&ours).into_iter().chain(of_versions));
+        found.add_gateways(reports, self.other().id().await?, self.movement.is_some());
+        let unsettled = leaving.eras.iter().flat_map(|era| era.unsettled());
+        let moving = named(unsettled.map(|moved| &moved.group.id));
+        found
+            .waits
+            .extend(moving.map(|groups| format!("the group {groups} has not completed the last switch")));
+        if found.problems.is_empty() {
+            let (other, theirs) = (self.other(), self.other().read_route().await?);
+            let has_gateways = !findings::is_left(route, &theirs) && other.has_running(|_| true).await?;
+            found.add_target(route, &theirs, has_gateways);
+            let forecast = Forecast::measure(&self.source, &self.target, scope).await?;
+            found.problems.extend(forecast.problem(found.hold(self.hold), self.hold));
+            found.pause = Some(forecast.pause(scope.topics.len()));
+            for wave in found.waves.waves.iter_mut().filter(|wave| !wave.has_moved) {
+                wave.pause = Some(forecast.pause(wave.topics.len()));
+            }
+        }
+        Ok((found, survey))
+    }
+
+    /// Makes the gateways follow the promotion of the sealed copies, also if this command dies. Only then may it be tried.
+    pub async fn announce_promotion(&self) -> anyhow::Result<()> {
+        self.advance(Stage::Promoting).await
+    }
+
+    /// Releases the clients after this command has promoted all copies. Returns true if they have moved.
+    pub async fn switch(&self) -> anyhow::Result<bool> {
+        let route = lock(&self.progress).route.clone();
+        // The settlement repeats this if it fails.
+        _ = settlement::conclude(&self.home, &self.target, &route).await;
+        self.settle().await
+    }
+
+    /// Ends this command's attempt, or one of the same applications that awaits a promotion. Returns true if they have moved.
+    pub fn settle(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
+        Box::pin(async move {
+            let (own, begun) = (lock(&self.progress).route.attempt.id.clone(), Instant::now());
+            let once = || async {
+                let route = self.home.read_route().await?;
+                let is_inherited = own.is_empty()
+                    && route.stage == Stage::Promoting
+                    && route.attempt.moving_set == self.moving_set;
+                if route.attempt.id != own && !is_inherited
+                    || matches!(route.stage, Stage::Serving | Stage::Left)
+                {
+                    return self.has_moved(&route).map(Some);
+                }
+                settlement::settle(&self.home, Some(self.other()), &route).await.map(|()| None)
+            };
+            loop {
+                match once().await {
+                    Ok(Some(have_moved)) => return Ok(have_moved),
+                    Ok(None) => {}
+                    Err(error) if begun.elapsed() > PATIENCE => return Err(error),
+                    Err(_) => sleep(PAUSE).await,
+                }
+            }
+        })
+    }
+
+    /// Returns the reports of this era. A gateway of an earlier one forwards nothing before it has written another.
+    fn reports(&self, route: &Route) -> anyhow::Result<Vec<Report>> {
+        let own = self.home.reports()?.into_values().filter(|report| report.era == route.era);
+        Ok(own.map(|report| report.restricted_to(&self.moving_set)).collect())
+    }
+
+    pub fn set_waits_for(&self, reason: Option<String>) {
+        lock(&self.progress).waits_for = reason;
+    }
+}

@@ -1,0 +1,104 @@
+//! The topics of both clusters between two waves. Gives each its placeholder, and knows the ids of both.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Context;
+use tokio::time::{Instant, timeout};
+use verbatim_client::cluster::{ClusterError, TopicInfo, Topics};
+
+use crate::cluster::link::ClusterLink;
+use crate::gateway::eras::Eras;
+use crate::lock;
+use crate::records::placeholders::{Failures, Listing};
+
+const LIST_MAX: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub struct Directory {
+    /// At home and away.
+    listings: Mutex<[Arc<Listing>; 2]>,
+    is_silent: [AtomicBool; 2],
+    /// Locked while the topics are listed. Has the time at which that last began.
+    listed: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Directory {
+    /// Returns true if no broker of a cluster has answered the last time.
+    pub fn is_silent(&self, is_away: bool) -> bool {
+        let [home, away] = &self.is_silent;
+        if is_away { away } else { home }.load(Relaxed)
+    }
+
+    /// Returns the name for an id of either cluster, or one that clients know.
+    pub fn name_of(&self, eras: &Eras, id: u128) -> Option<String> {
+        let mut ids = [id].into_iter().chain(eras.all().filter_map(|era| era.topic_ids.get(&id).copied()));
+        ids.find_map(|id| lock(&self.listings).iter().find_map(|listing| listing.names.get(&id).cloned()))
+    }
+
+    pub fn id_of(&self, topic: &str, is_away: bool) -> Option<u128> {
+        Some(lock(&self.listings).get(usize::from(is_away))?.topics.get(topic)?.id.as_u128())
+    }
+
+    /// Lists the topics again. Callers that arrive meanwhile share the next request.
+    pub async fn refresh(&self, eras: &Eras) -> anyhow::Result<()> {
+        let (asked, mut last) = (Instant::now(), self.listed.lock().await);
+        let Some(away) = eras.away.as_ref().filter(|_| last.is_none_or(|begun| begun <= asked)) else {
+            return Ok(());
+        };
+        let (begun, [at_home, at_away]) = (Instant::now(), &self.is_silent);
+        let (ours, theirs) = tokio::join!(list(&eras.rest.site, at_home), list(away, at_away));
+        (*lock(&self.listings), *last) = ([ours?, theirs?], Some(begun));
+        Ok(())
+    }
+
+    /// Creates and grows the placeholders of the migration's topics, and of the `needed` ones.
+    pub async fn complete(&self, eras: &Eras, needed: &[&str]) -> anyhow::Result<Failures> {
+        let (home, Some(away), Some(division)) = (&eras.rest.site, &eras.away, &eras.placement.division)
+        else {
+            return Ok(Failures::new());
+        };
+        self.refresh(eras).await?;
+        let [ours, theirs] = lock(&self.listings).clone();
+        // A topic is claimed before it exists.
+        home.read_claims().await?;
+        let is_away = |topic: &&TopicInfo| eras.is_away(eras.of_topic(&topic.name));
+        let (moved, mut others) = (
+            theirs.beyond(&ours).filter(is_away).collect(),
+            Vec::from_iter(ours.beyond(&theirs).filter(|topic| !is_away(topic))),
+        );
+        if !others.is_empty() {
+            let selected = division
+                .template
+                .selection()
+                .select(others.iter().map(|one| (one.name.as_str(), false)))
+                .topics;
+            others.retain(|TopicInfo { name, .. }| {
+                selected.contains(name) || needed.contains(&name.as_str()) || theirs.topics.contains_key(name)
+            });
+        }
+        let mut failures = home.provide_placeholders((away, moved), &ours, None).await?;
+        failures.extend(away.provide_placeholders((home, others), &theirs, Some(&division.template)).await?);
+        for topic in
+            ours.topics.values().filter(|topic| !theirs.topics.contains_key(&topic.name)).filter(is_away)
+        {
+            let (at, owner) = (home.address(), away.address());
+            failures.insert(topic.name.clone(), format!("it belongs to {owner}, which lacks it, so no client sees the one at {at}; create it through a gateway, or delete it there"));
+        }
+        Ok(failures)
+    }
+}
+
+async fn list(site: &ClusterLink, is_silent: &AtomicBool) -> anyhow::Result<Arc<Listing>> {
+    let listed = timeout(LIST_MAX, site.cluster.topics(Topics::All)).await;
+    // The logins of clients may still work.
+    is_silent.store(
+        !listed.as_ref().is_ok_and(|listed| listed.as_ref().err().is_none_or(ClusterError::is_denied)),
+        Relaxed,
+    );
+    Ok(Arc::new(Listing::new(
+        site.with_address(listed.with_context(|| format!("{} does not answer", site.address()))?)?,
+    )))
+}

@@ -1,0 +1,39 @@
+//! Knows the changes that a gateway has forwarded before the present step of the route, and has not seen answered.
+
+use std::sync::{Arc, Mutex, Weak};
+
+use super::Subject;
+use crate::lock;
+
+/// A change is in flight while its ticket exists. Its subject can outlast that, to wait at the gate again.
+pub(super) type Ticket = Arc<Change>;
+
+#[derive(Debug)]
+pub(super) struct Change(Arc<Subject>);
+
+#[derive(Debug, Default)]
+pub(super) struct InFlight {
+    present: Mutex<Vec<Weak<Change>>>,
+    earlier: Vec<Weak<Change>>,
+}
+
+impl InFlight {
+    pub(super) fn add(&self, subject: &Arc<Subject>) -> Ticket {
+        let (ticket, present) = (Arc::new(Change(Arc::clone(subject))), &mut *lock(&self.present));
+        if present.len() == present.capacity() {
+            present.retain(|change| change.strong_count() > 0);
+            present.reserve(present.len());
+        }
+        present.push(Arc::downgrade(&ticket));
+        ticket
+    }
+
+    pub(super) fn begin_step(&mut self) {
+        self.earlier.append(&mut lock(&self.present));
+        self.earlier.retain(|change| change.strong_count() > 0);
+    }
+
+    pub(super) fn has_earlier(&self, matters: impl Fn(&Subject) -> bool) -> bool {
+        self.earlier.iter().filter_map(Weak::upgrade).any(|change| matters(&change.0))
+    }
+}

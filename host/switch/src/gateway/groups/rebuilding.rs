@@ -1,0 +1,89 @@
+//! Lets one gateway at a time rebuild a classic group.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{MovedGroup, Settled, State, stand_ins};
+use crate::gateway::gate::only_while;
+use crate::lock;
+
+/// The ages at which a claim is renewed, at which its gateway stops, and at which another one takes over.
+const RENEWED: Duration = Duration::from_secs(2);
+const VALID: Duration = Duration::from_secs(8);
+const ABANDONED: Duration = Duration::from_secs(10);
+/// Commits wait during the rebuild. Those that have waited for the switch pass first, so that the two pauses do not add up.
+const HEAD_START: Duration = Duration::from_secs(2);
+/// The time limits of one try, and for beginning another.
+const TRY_MAX: Duration = Duration::from_secs(40);
+const TRIES_MAX: Duration = Duration::from_secs(60);
+const LOST: &str = "another gateway has taken over";
+const EXPIRED: &str = "the cluster has not stored the progress in time, so the gateway begins again";
+
+impl MovedGroup<'_> {
+    /// Rebuilds the group, unless another gateway does.
+    pub(super) async fn rebuild(self, gateway: &str, turns: &Semaphore) -> anyhow::Result<()> {
+        sleep_until(self.era.begun + HEAD_START).await;
+        let _turn = turns.acquire().await?;
+        let (claim, renewed) = (State::Claimed(gateway.to_owned()), Mutex::new(Instant::now()));
+        let step = match self.state()? {
+            None => 0,
+            Some(last)
+                if last.value == claim || matches!(last.value, State::Claimed(_)) && last.age > ABANDONED =>
+            {
+                last.step
+            }
+            Some(_) => return Ok(()),
+        };
+        if !self.propose(step.saturating_add(1), &claim).await? {
+            return Ok(());
+        }
+        let settled = tokio::select! {
+            settled = only_while(|| lock(&renewed).elapsed() < VALID, self.keep_trying()) => settled.context(EXPIRED)?,
+            lost = self.keep_claim(&claim, &renewed) => return lost,
+        };
+        let settled = State::Settled(settled);
+        // The last renewal may still arrive.
+        while !self.propose(self.step_after(&claim)?, &settled).await? {}
+        Ok(())
+    }
+
+    async fn keep_claim(self, claim: &State, renewed: &Mutex<Instant>) -> anyhow::Result<()> {
+        loop {
+            let due = *lock(renewed) + RENEWED;
+            sleep_until(due).await;
+            let begun = Instant::now();
+            ensure!(self.propose(self.step_after(claim)?, claim).await?, LOST);
+            *lock(renewed) = begun;
+        }
+    }
+
+    fn step_after(self, claim: &State) -> anyhow::Result<u64> {
+        Ok(self.state()?.filter(|last| last.value == *claim).context(LOST)?.step.saturating_add(1))
+    }
+
+    async fn keep_trying(self) -> Settled {
+        let (site, begun) = (&self.era.site, Instant::now());
+        loop {
+            match timeout(TRY_MAX, stand_ins::rebuild(site, self.group))
+                .await
+                .context("its coordinator does not answer")
+                .flatten()
+            {
+                Ok(settled) => return settled,
+                Err(error) if begun.elapsed() > TRIES_MAX => {
+                    return Settled::Dissolved { problem: Some(format!("{error:#}")) };
+                }
+                Err(error) => tracing::info!(
+                    group = self.group.id,
+                    error = format!("{error:#}"),
+                    "rebuilding the group again"
+                ),
+            }
+            sleep(RENEWED / 4).await;
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Joins a classic group once for each of its members, and assigns the partitions that they have. The clients see no rebalance.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures_util::future::try_join_all;
+use tokio::time::sleep;
+use verbatim_net::client::Connection;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use verbatim_protocol::messages::{GroupId, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest};
+
+use super::{CONSUMER, Settled};
+use crate::cluster::link::ClusterLink;
+use crate::records::handover::{Group, Member};
+
+/// A further assignor, which no client has. It makes a client's own JoinGroup differ, so that it always begins a rebalance.
+const MARK: &str = "verbatim-stand-in";
+const PAUSE: Duration = Duration::from_millis(30);
+const JOIN_MAX: Duration = Duration::from_secs(35);
+
+struct StandIn<'a> {
+    site: &'a ClusterLink,
+    member: &'a Member,
+    connection: Connection,
+    request: JoinGroupRequest,
+}
+
+pub(super) async fn rebuild(site: &ClusterLink, group: &Group) -> anyhow::Result<Settled> {
+    let node = site.with_address(site.cluster.coordinator(&group.id).await)?;
+    if let Some(left) = site.describe_classic(node, &[&group.id]).await?.remove(&group.id) {
+        site.remove_members(&left.group).await?;
+    }
+    let brokers = site.with_address(site.cluster.brokers().await)?;
+    let address =
+        &brokers.iter().find(|broker| broker.id == node).context("its coordinator has gone")?.address;
+    let mut all = try_join_all(Vec::from_iter(
+        group.members.iter().map(|member| StandIn::connect(site, address, group, member)),
+    ))
+    .await?;
+    // Only the client that takes itself for the leader watches the topics for new partitions.
+    all.sort_by_key(|one| !one.member.classic.as_ref().is_some_and(|classic| classic.is_leader));
+    let Some((leader, others)) = all.split_first_mut() else {
+        return Ok(Settled::Dissolved { problem: None });
+    };
+    // The others would prolong the coordinator's initial delay.
+    leader.join().await?;
+    let joined = tokio::select! {
+        joined = leader.gather(group.members.len()) => joined?,
+        Err(error) = try_join_all(Vec::from_iter(others.iter_mut().map(StandIn::keep_joining))) => return Err(error),
+    };
+    let mut assignments = Vec::new();
+    for StandIn { request, member, .. } in &mut all {
+        let found = joined.members.iter().find(|one| {
+            one.member_id == request.member_id
+                || one.group_instance_id.is_some() && one.group_instance_id == request.group_instance_id
+        });
+        request.member_id = found.context("another client has joined")?.member_id.clone();
+        assignments.push(
+            SyncGroupRequestAssignment::default()
+                .with_member_id(request.member_id.clone())
+                .with_assignment(member.assignment.clone().into()),
+        );
+    }
+    try_join_all(Vec::from_iter(all.iter().map(|one| one.sync(&joined, std::mem::take(&mut assignments)))))
+        .await?;
+    let members =
+        BTreeMap::from_iter(all.iter().map(|one| (one.member.id.clone(), one.request.member_id.to_string())));
+    Ok(Settled::Rebuilt { generation: joined.generation_id, members })
+}
+
+impl<'a> StandIn<'a> {
+    async fn connect(
+        site: &'a ClusterLink,
+        address: &str,
+        group: &Group,
+        member: &'a Member,
+    ) -> anyhow::Result<Self> {
+        let (mut config, classic) =
+            (site.cluster.config().client.clone(), member.classic.clone().unwrap_or_default());
+        (config.client_id, config.answer_max) = (member.client_id.clone(), JOIN_MAX);
+        // A new member must share an assignor with all others. The first one wins the vote.
+        let chosen = group.protocol.clone().unwrap_or_default();
+        let others = classic.assignors.iter().filter(|name| **name != chosen).cloned();
+        let protocols = [chosen.clone()].into_iter().chain(others).chain([MARK.to_owned()]).map(|name| {
+            JoinGroupRequestProtocol::default()
+                .with_name(name.into())
+                .with_metadata(member.subscription.clone().into())
+        });
+        let request = JoinGroupRequest::default()
+            .with_group_id(GroupId(group.id.clone().into()))
+            .with_group_instance_id(member.instance_id.clone().map(Into::into))
+            .with_session_timeout_ms(classic.session_ms)
+            .with_rebalance_timeout_ms(classic.rebalance_ms)
+            .with_protocol_type(group.protocol_type.as_deref().unwrap_or(CONSUMER).to_owned().into())
+            .with_protocols(protocols.collect());
+        Ok(Self { site, member, connection: Connection::connect(address, config).await?, request })
+    }
+
+    async fn join(&mut self) -> anyhow::Result<JoinGroupResponse> {
+        let mut response = self.connection.call(&self.request).await?;
+        if response.error_code == ErrorCode::MemberIdRequired.number() {
+            self.request.member_id = response.member_id;
+            response = self.connection.call(&self.request).await?;
+        }
+        self.site.accepted(response.error_code, "group", &self.request.group_id)?;
+        self.request.member_id = response.member_id.clone();
+        Ok(response)
+    }
+
+    /// Takes part in each rebalance. The coordinator answers at once while there is none.
+    async fn keep_joining(&mut self) -> anyhow::Result<Infallible> {
+        loop {
+            self.join().await?;
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Does the same as the leader, until a generation has all members.
+    async fn gather(&mut self, members: usize) -> anyhow::Result<JoinGroupResponse> {
+        loop {
+            sleep(PAUSE).await;
+            let joined = self.join().await?;
+            ensure!((1..=members).contains(&joined.members.len()), "another client has joined");
+            if joined.members.len() == members {
+                return Ok(joined);
+            }
+        }
+    }
+
+    async fn sync(
+        &self,
+        joined: &JoinGroupResponse,
+        assignments: Vec<SyncGroupRequestAssignment>,
+    ) -> anyhow::Result<()> {
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.request.group_id.clone())
+            .with_member_id(self.request.member_id.clone())
+            .with_group_instance_id(self.request.group_instance_id.clone())
+            .with_generation_id(joined.generation_id)
+            .with_protocol_type(joined.protocol_type.clone())
+            .with_protocol_name(joined.protocol_name.clone())
+            .with_assignments(assignments);
+        self.site.accepted(self.connection.call(&request).await?.error_code, "group", &request.group_id)
+    }
+}

@@ -1,0 +1,344 @@
+//! A gateway's part in the topic that it shares with the others, and in switches.
+
+mod arrival;
+mod between_waves;
+mod checks;
+mod conversion;
+mod following;
+mod holds;
+mod learning;
+mod outage;
+mod registration;
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+use verbatim_client::BoxFuture;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+
+use self::arrival::have_arrived;
+pub use self::checks::Login;
+pub use self::following::ApplyRules;
+use self::following::Following;
+pub use self::holds::Holds;
+pub use self::registration::Applied;
+use crate::applications::Client;
+use crate::cluster::link::ClusterLink;
+use crate::gateway::directory::Directory;
+use crate::gateway::era::Era;
+use crate::gateway::gate::Gate;
+use crate::gateway::groups;
+use crate::lock;
+use crate::mutant::Mutant;
+use crate::records::handover::Handover;
+use crate::records::report::{Aliases, Checked, Peer};
+use crate::records::route::{Route, Stage};
+use crate::records::settlement;
+use crate::records::usage::Usage;
+use crate::timings::timings;
+
+/// The intervals between two looks at a route: usually, around a switch, and while clients wait.
+const USUAL_INTERVAL: Duration = Duration::from_millis(500);
+const SWITCH_INTERVAL: Duration = Duration::from_millis(50);
+const HOLD_INTERVAL: Duration = Duration::from_millis(15);
+/// The time in which clusters that answer let a gateway end an attempt.
+const SETTLED_WITHIN: Duration = Duration::from_secs(5);
+const FORGETTING_INTERVAL: Duration = Duration::from_secs(600);
+/// The interval between two looks at the topic of the gateways itself.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct Participant {
+    pub gate: Gate,
+    pub usage: Usage,
+    pub directory: Directory,
+    /// Differs for each start.
+    id: Uuid,
+    address: String,
+    first: Arc<ClusterLink>,
+    second: Option<Arc<ClusterLink>>,
+    has_served: AtomicBool,
+    presence: Mutex<Presence>,
+    checked: Mutex<Option<Checked>>,
+    task_errors: Mutex<TaskErrors>,
+    holds: Mutex<Holds>,
+}
+
+/// What only the gateway itself knows.
+#[derive(Clone, Debug, Default)]
+pub struct Presence {
+    /// The era in which the logins have their places.
+    pub era: u16,
+    pub clients: Vec<Client>,
+    pub fragile_applications: BTreeSet<String>,
+    pub connections: u64,
+    pub logins: Vec<Login>,
+    pub aliases: Aliases,
+    /// Its own reasons against a switch, each with the remedy.
+    pub problems: Vec<String>,
+}
+
+/// The error of the last try of each task.
+#[derive(Clone, Debug, Default)]
+pub struct TaskErrors {
+    /// Reading the topic, and applying it. The lease is not renewed meanwhile.
+    pub failure: Option<String>,
+    /// Writing to it.
+    pub unregistered: Option<String>,
+    /// Ending an attempt to switch.
+    pub unsettled: Option<String>,
+    /// Checking that it keeps its records.
+    pub unsafe_topic: Option<String>,
+    /// Reading the handover of a wave. Its requests wait meanwhile.
+    pub unserved_wave: Option<String>,
+    /// Creating or growing placeholders. It begins with the topics.
+    pub placeholders: Option<String>,
+}
+
+impl Participant {
+    /// Creates a closed gate for the gateway that messages call `address`. The clusters need [`ClusterLink::prepare`].
+    pub fn new(address: String, first: Arc<ClusterLink>, second: Option<Arc<ClusterLink>>) -> Self {
+        let gate = Gate::new(Arc::new(Era::new(&first, 0, Handover::default())));
+        Self {
+            gate,
+            usage: Usage::new(Arc::clone(&first)),
+            directory: Directory::default(),
+            id: Uuid::new_v4(),
+            address,
+            first,
+            second,
+            has_served: AtomicBool::new(false),
+            presence: Mutex::default(),
+            checked: Mutex::default(),
+            task_errors: Mutex::default(),
+            holds: Mutex::default(),
+        }
+    }
+
+    /// Returns true if the clients use the second cluster in this era.
+    pub fn is_second(&self, era: &Era) -> bool {
+        !Arc::ptr_eq(&era.site, &self.first)
+    }
+
+    /// Returns the cluster that the clients have left at the beginning of this era.
+    pub async fn former(&self, era: &Era) -> anyhow::Result<&ClusterLink> {
+        let other = if self.is_second(era) { Some(&self.first) } else { self.second.as_ref() };
+        let unknown = "the gateway does not know the former cluster";
+        let other = other.context(unknown)?;
+        ensure!(Some(other.id().await?) == era.source.as_ref(), unknown);
+        Ok(other)
+    }
+
+    pub fn describe(&self, presence: Presence) {
+        *lock(&self.presence) = presence;
+    }
+
+    pub fn peers(&self) -> Vec<Peer> {
+        self.gate.era().site.peers_of(&self.id.simple().to_string())
+    }
+
+    pub fn task_errors(&self) -> TaskErrors {
+        TaskErrors { unserved_wave: self.gate.eras().failure.clone(), ..lock(&self.task_errors).clone() }
+    }
+
+    pub fn holds(&self) -> Holds {
+        lock(&self.holds).clone()
+    }
+
+    /// Returns the reason why the gateway has no lease.
+    pub fn obstacle(&self) -> Option<String> {
+        if self.gate.has_lease() {
+            return None;
+        }
+        let TaskErrors { failure, unregistered, .. } = self.task_errors();
+        let in_switch = unregistered.filter(|_| self.gate.stage() != Stage::Serving);
+        let in_switch =
+            in_switch.map(|why| format!("a switch has begun, and the gateway cannot confirm it: {why}"));
+        let site = Arc::clone(&self.gate.era().site);
+        let waiting =
+            || match site.store.content().read_at.is_some_and(|at| at.elapsed() < 4 * USUAL_INTERVAL) {
+                true => "the gateway is still loading its rules".to_owned(),
+                false => format!("{} has not answered a read of the topic {GATEWAYS_TOPIC}", site.address()),
+            };
+        Some(failure.or(in_switch).unwrap_or_else(waiting))
+    }
+
+    /// Returns the reasons against a switch.
+    pub fn problems(&self) -> Vec<String> {
+        lock(&self.checked).iter().flat_map(|checked| checked.problems.clone()).collect()
+    }
+
+    /// Follows the route from cluster to cluster.
+    pub fn run<'a>(&'a self, apply_rules: &'a mut ApplyRules<'a>) -> BoxFuture<'a, Infallible> {
+        Box::pin(async {
+            let (mut here, Some(mut there)) = (&self.first, self.second.as_ref()) else {
+                return self.serve(&self.first, None, apply_rules).await;
+            };
+            loop {
+                tokio::select! {
+                    biased;
+                    () = self.until_arrival(here, there) => (here, there) = (there, here),
+                    never = self.serve(here, Some(there), apply_rules) => return never,
+                }
+            }
+        })
+    }
+
+    /// Brings the copy of the rules at the other cluster up to date. One that the clients have left may be gone for good.
+    pub async fn copy_rules(&self) -> anyhow::Result<()> {
+        let Some(second) = self.second.as_ref().filter(|_| self.gate.has_lease()) else { return Ok(()) };
+        match self.is_second(&self.gate.era()) {
+            false => self.first.copy_rules_to(second).await,
+            true if self.first.answers() => second.copy_rules_to(&self.first).await,
+            true => Ok(()),
+        }
+    }
+
+    async fn until_arrival(&self, here: &ClusterLink, there: &ClusterLink) {
+        while !have_arrived(here, there) {
+            let eras = self.gate.eras();
+            // The groups of a wave record their progress at its own cluster.
+            let is_awaited = eras.away.is_some() && (eras.failure.is_some() || eras.are_settling());
+            sleep(match self.gate.stage() {
+                Stage::Serving if !is_awaited => USUAL_INTERVAL,
+                Stage::Serving | Stage::Preparing | Stage::Draining | Stage::Holding => SWITCH_INTERVAL,
+                _ => HOLD_INTERVAL,
+            })
+            .await;
+            // The checks report its errors.
+            if there.store.sync().await.is_ok() && self.gate.eras().failure.is_some() {
+                self.gate.wants_read.notify_one();
+            }
+        }
+    }
+
+    async fn serve(
+        &self,
+        here: &Arc<ClusterLink>,
+        other: Option<&Arc<ClusterLink>>,
+        apply_rules: &mut ApplyRules<'_>,
+    ) -> Infallible {
+        let there = other.map(AsRef::as_ref);
+        (*lock(&self.checked), *lock(&self.task_errors)) = Default::default();
+        let (due, registrations) = watch::channel(None);
+        let following =
+            Following { own: self, here, there: other, apply_rules, due, unregistered_since: None };
+        tokio::select! {
+            biased;
+            never = following.run() => never,
+            never = self.keep_registering(here, registrations) => never,
+            never = self.limit_attempts(here, there) => never,
+            never = self.keep_checking(here, there) => never,
+            never = self.keep_watching(here) => never,
+            never = self.keep_guarding(here, there) => never,
+            never = self.keep_learning_ends() => never,
+            never = self.keep_completing_placeholders() => never,
+            never = self.keep_saving_commits() => never,
+            never = self.follow_up_switches() => never,
+        }
+    }
+
+    /// Follows the leader of the topic, and notices if someone deletes its records or lets them expire.
+    async fn keep_watching(&self, here: &ClusterLink) -> Infallible {
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            here.store.find_leader().await;
+            // A failed read is reported anyway.
+            if here.record_loss().await.is_ok()
+                && let Ok(defect) = here.store.defect().await
+            {
+                lock(&self.task_errors).unsafe_topic = defect;
+            }
+        }
+    }
+
+    /// Ends each attempt that takes too long.
+    async fn limit_attempts(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
+        let (mut timed, mut since) = (None, Instant::now());
+        loop {
+            sleep(2 * SWITCH_INTERVAL).await;
+            let route = here.route().unwrap_or_default();
+            // A command that waits for transactions keeps taking steps.
+            let phase =
+                Some((route.attempt.id.clone(), (route.stage <= Stage::Preparing).then_some(route.step)));
+            if phase != timed {
+                (timed, since) = (phase, Instant::now());
+            }
+            let limit = if route.stage > Stage::Preparing {
+                Duration::from_millis(route.attempt.hold_ms)
+            } else {
+                timings().preparing_max
+            };
+            let mut failure = None;
+            if since.elapsed() > limit && !Mutant::EndlessHold.is_active() {
+                let settled = tokio::select! {
+                    biased;
+                    settled = settlement::settle(here, there, &route) => settled,
+                    () = self.until_replaced(here, &route) => Ok(()),
+                };
+                failure = settled.err().map(|error| format!("the cut-over has not ended: {error:#}"));
+            }
+            lock(&self.task_errors).unsettled = failure;
+        }
+    }
+
+    /// Reports an attempt that does not end, because requests to a frozen cluster can take minutes to fail.
+    async fn until_replaced(&self, here: &ClusterLink, route: &Route) {
+        let cluster =
+            if route.stage == Stage::Promoting { route.attempt.address.clone() } else { here.address() };
+        loop {
+            sleep(SETTLED_WITHIN).await;
+            if here.route().is_ok_and(|now| now.step != route.step) {
+                return;
+            }
+            let late = || format!("the cut-over has not ended: {cluster} does not answer");
+            lock(&self.task_errors).unsettled.get_or_insert_with(late);
+        }
+    }
+
+    /// Moves the groups after each switch, and then keeps deleting what is outdated.
+    async fn follow_up_switches(&self) -> Infallible {
+        loop {
+            let (eras, id) = (self.gate.eras(), self.id.simple().to_string());
+            let era = &eras.rest;
+            let work = async {
+                join_all(Vec::from_iter(eras.all().map(|era| groups::settle_all(era, &id)))).await;
+                sleep(FORGETTING_INTERVAL).await;
+                eras.all().for_each(|era| era.ends.forget_old());
+                // The next round tries again.
+                _ = era.site.forget_old_uses().await;
+                if let Some(source) = &era.source {
+                    let outdated = [era.site.without_standby(source), era.site.without_last_reports(source)];
+                    _ = era.site.store.write(&outdated.concat()).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.gate.after_change(&eras) => {}
+                () = work => {}
+                never = self.keep_listing(era) => return never,
+            }
+        }
+    }
+
+    async fn keep_listing(&self, era: &Era) -> Infallible {
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            if era.number > 0
+                && let Ok(former) = self.former(era).await
+            {
+                // Without that cluster, the last list stays.
+                _ = era.stayed.refresh(&era.site, former).await;
+            }
+            sleep(timings().listing_interval).await;
+        }
+    }
+}

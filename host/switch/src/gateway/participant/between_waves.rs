@@ -1,0 +1,63 @@
+//! The tasks of a gateway while both clusters own something.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use verbatim_client::BoxFuture;
+
+use super::Participant;
+use crate::gateway::eras::Eras;
+use crate::lock;
+use crate::records::placeholders::described;
+use crate::records::route::Stage;
+use crate::records::usage::Resource;
+use crate::timings::timings;
+
+/// The time within which a topic that was created or grown without a gateway gets its placeholder.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+impl Participant {
+    pub(super) async fn keep_completing_placeholders(&self) -> Infallible {
+        loop {
+            let eras = self.gate.eras();
+            if self.gate.has_lease() && self.gate.stage() < Stage::Draining {
+                self.complete_placeholders(&eras, &[]).await;
+            }
+            _ = timeout(INTERVAL, self.gate.after_change(&eras)).await;
+        }
+    }
+
+    /// Reports its failures on the status page.
+    pub fn complete_placeholders<'a>(&'a self, eras: &'a Eras, needed: &'a [&'a str]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let problem = match self.directory.complete(eras, needed).await {
+                Ok(failures) => described(&failures),
+                Err(error) => Some(format!("new topics: {error:#}")),
+            };
+            lock(&self.task_errors).placeholders = problem;
+        })
+    }
+
+    pub(super) async fn keep_saving_commits(&self) -> Infallible {
+        loop {
+            sleep(timings().saving_interval).await;
+            if self.gate.has_lease() && self.gate.stage() < Stage::Draining {
+                // The status page reports a cluster that does not answer.
+                _ = self.save_commits(&self.gate.eras()).await;
+            }
+        }
+    }
+
+    async fn save_commits(&self, eras: &Eras) -> anyhow::Result<()> {
+        let home = &eras.rest.site;
+        let Some(away) = &eras.away else {
+            for site in [&self.first].into_iter().chain(&self.second) {
+                site.store.write(&site.without_saved_commits()).await?;
+            }
+            return Ok(());
+        };
+        home.save_commits(away, &eras.used(Resource::Group, true)).await?;
+        away.save_commits(home, &eras.used(Resource::Group, false)).await
+    }
+}

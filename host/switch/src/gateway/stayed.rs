@@ -1,0 +1,57 @@
+//! The topics that only the former cluster has. A second topic with such a name would split their records.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use verbatim_client::cluster::Topics;
+
+use crate::cluster::link::{ClusterLink, of_applications};
+use crate::lock;
+use crate::records::route::Stage;
+
+#[derive(Debug)]
+pub struct Stayed(Mutex<Names>);
+
+#[derive(Debug)]
+struct Names {
+    at_former: BTreeSet<String>,
+    /// Those that this cluster has had since the switch. Clients may delete and create them as they like.
+    arrived: BTreeSet<String>,
+}
+
+impl Stayed {
+    pub(crate) fn new(at_former: BTreeSet<String>) -> Self {
+        Self(Mutex::new(Names { at_former, arrived: BTreeSet::new() }))
+    }
+
+    pub fn any(&self, is_meant: impl Fn(&str) -> bool) -> bool {
+        let names = lock(&self.0);
+        names.at_former.difference(&names.arrived).any(|name| is_meant(name))
+    }
+
+    pub fn contains(&self, topic: &str) -> bool {
+        let names = lock(&self.0);
+        names.at_former.contains(topic) && !names.arrived.contains(topic)
+    }
+
+    pub fn note_arrival(&self, topic: &str) {
+        lock(&self.0).arrived.insert(topic.to_owned());
+    }
+
+    /// Follows the topics that are created and deleted at the former cluster, and those that are moved later.
+    pub(crate) async fn refresh(&self, here: &ClusterLink, former: &ClusterLink) -> anyhow::Result<()> {
+        let listed = of_applications(&former.with_address(former.cluster.topics(Topics::All).await)?);
+        let present = of_applications(&here.with_address(here.cluster.topics(Topics::All).await)?);
+        let unlisted = Vec::from_iter(&lock(&self.0).at_former - &listed);
+        // A topic that this user may not see makes the request fail.
+        let are_gone = !unlisted.is_empty()
+            && former.cluster.topics(Topics::Named(&unlisted)).await.is_ok_and(|found| found.is_empty());
+        let route = former.read_route().await.ok().filter(|route| route.stage == Stage::Left);
+        let mut names = lock(&self.0);
+        names.at_former.retain(|name| !are_gone || listed.contains(name));
+        names.at_former.extend(route.map(|route| &listed - &route.attempt.topics).unwrap_or_default());
+        let arrived = &names.at_former & &present;
+        names.arrived.extend(arrived);
+        Ok(())
+    }
+}

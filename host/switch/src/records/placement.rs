@@ -1,0 +1,249 @@
+//! Which cluster owns each topic, group and transactional id during a migration in waves. Makes no request.
+//!
+//! The cluster with the route is *home*, and the other one is *away*. All that is in no moved set is the *rest*: it belongs to home,
+//! in the era of the route. The rest moves last, and takes the route along.
+
+mod conversion;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::cluster::link::ClusterLink;
+use crate::cluster::store::{Entry, pieces};
+use crate::records::handover::ERAS;
+use crate::records::moving_set::{MovingSet, Owner};
+use crate::records::route::{Arrival, Placed, Route};
+use crate::records::usage::Resource;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Placement {
+    /// The waves that have moved before the rest, in their order. They are away until the rest has followed.
+    pub(crate) ahead: Vec<MovedSet>,
+    /// What their applications have begun to use while the rest was with them. It is where they are, but has no number.
+    #[serde(default)]
+    pub(crate) attached: Vec<MovedSet>,
+    /// The waves that have returned, or that belong to an earlier migration.
+    pub(crate) others: Vec<MovedSet>,
+    /// It exists while waves are away.
+    pub(crate) division: Option<Division>,
+    /// It exists if the last switch was a return.
+    pub(crate) last_return: Option<Return>,
+    /// The lowest era whose leader epochs clients get.
+    #[serde(default)]
+    pub(crate) epoch_floor: u16,
+}
+
+/// What has switched together. It keeps its era, because clients have the ids and epochs of that one. No name is in two of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MovedSet {
+    pub(crate) era: u16,
+    pub(crate) arrival: Arrival,
+    /// The names that they use first join the moved set.
+    pub(crate) applications: BTreeSet<String>,
+    pub(crate) topics: BTreeSet<String>,
+    pub(crate) groups: BTreeSet<String>,
+    #[serde(default)]
+    pub(crate) transactional_ids: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Division {
+    /// The id of the cluster that is away.
+    pub(crate) cluster: String,
+    /// The topics of that cluster in a placement of 4e9217dd.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) away: BTreeSet<String>,
+    /// The topics that existed at home at the last switch. They need no claim.
+    pub(crate) home: BTreeSet<String>,
+    #[serde(default)]
+    pub(crate) template: Template,
+}
+
+/// The operator's options for the copies, with which gateways create the placeholders of new topics.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Template {
+    pub(crate) topics: Vec<String>,
+    pub(crate) exclude: Vec<String>,
+    pub(crate) groups: Vec<String>,
+    pub(crate) configs: BTreeMap<String, String>,
+    pub(crate) replication_factor: Option<i16>,
+}
+
+/// What a repeated command needs to complete a return.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Return {
+    pub(crate) era: u16,
+    /// The id of the cluster that was left.
+    pub(crate) from: String,
+    #[serde(rename = "party")]
+    pub(crate) moving_set: MovingSet,
+    pub(crate) topics: BTreeSet<String>,
+    /// The number that the wave had.
+    #[serde(default)]
+    pub(crate) number: usize,
+}
+
+impl MovedSet {
+    pub(crate) const fn new(era: u16, arrival: Arrival) -> Self {
+        Self {
+            era,
+            arrival,
+            applications: BTreeSet::new(),
+            topics: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            transactional_ids: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) const fn names(&self, resource: Resource) -> &BTreeSet<String> {
+        match resource {
+            Resource::Topic => &self.topics,
+            Resource::Group => &self.groups,
+            _ => &self.transactional_ids,
+        }
+    }
+
+    pub(crate) const fn names_mut(&mut self, resource: Resource) -> &mut BTreeSet<String> {
+        match resource {
+            Resource::Topic => &mut self.topics,
+            Resource::Group => &mut self.groups,
+            _ => &mut self.transactional_ids,
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.applications.extend(other.applications.iter().cloned());
+        for resource in Resource::OWNED {
+            self.names_mut(resource).extend(other.names(resource).iter().cloned());
+        }
+    }
+
+    fn remove(&mut self, other: &Self) {
+        self.applications.retain(|name| !other.applications.contains(name));
+        for resource in Resource::OWNED {
+            self.names_mut(resource).retain(|name| !other.names(resource).contains(name));
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.applications.is_empty() && Resource::OWNED.into_iter().all(|one| self.names(one).is_empty())
+    }
+}
+
+impl Placement {
+    pub(crate) fn moved_sets(&self) -> impl Iterator<Item = &MovedSet> {
+        self.ahead.iter().chain(&self.attached).chain(&self.others)
+    }
+
+    pub(crate) fn moved_sets_mut(&mut self) -> impl Iterator<Item = &mut MovedSet> {
+        self.ahead.iter_mut().chain(&mut self.attached).chain(&mut self.others)
+    }
+
+    pub(crate) fn moved_set_of(&self, application: &str) -> Option<&MovedSet> {
+        self.moved_sets().find(|moved_set| moved_set.applications.contains(application))
+    }
+
+    /// Returns the waves that use the other cluster.
+    pub(crate) fn away(&self) -> &[MovedSet] {
+        if self.division.is_some() { &self.ahead } else { &[] }
+    }
+
+    pub(crate) fn all_away(&self) -> impl Iterator<Item = &MovedSet> {
+        self.ahead.iter().chain(&self.attached).filter(|_| self.division.is_some())
+    }
+
+    pub(crate) fn names_away(&self, resource: Resource) -> BTreeSet<String> {
+        self.all_away().flat_map(|moved_set| moved_set.names(resource).iter().cloned()).collect()
+    }
+
+    pub(crate) fn owner(&self, resource: Resource, name: &str) -> Owner {
+        let moved_set = self.moved_sets().find(|moved_set| moved_set.names(resource).contains(name));
+        moved_set.map(|moved_set| self.owner_in(moved_set.era)).unwrap_or_default()
+    }
+
+    pub(crate) fn owner_in(&self, era: u16) -> Owner {
+        Owner {
+            era: self.moved_sets().map(|moved_set| moved_set.era).find(|its| *its == era),
+            is_away: self.all_away().any(|moved_set| moved_set.era == era),
+        }
+    }
+
+    /// Adds a name to the moved set of an era, unless any has it.
+    pub(crate) fn list(&mut self, era: u16, resource: Resource, name: &str) {
+        if self.owner(resource, name).era.is_none()
+            && let Some(moved_set) = self.moved_sets_mut().find(|one| one.era == era)
+        {
+            moved_set.names_mut(resource).insert(name.to_owned());
+        }
+    }
+
+    /// Returns the placement after a moved set has gone ahead.
+    pub(crate) fn with_wave(&self, moved_set: MovedSet, division: Division) -> Self {
+        let mut next = self.without(&moved_set);
+        if self.division.is_none() {
+            next.others.extend(next.ahead.drain(..).chain(next.attached.drain(..)));
+        }
+        next.ahead.push(moved_set);
+        Self { division: Some(division), ..next }
+    }
+
+    /// Returns the placement after a moved set has come home.
+    pub(crate) fn with_return(&self, moved_set: MovedSet) -> Self {
+        let mut next = self.without(&moved_set);
+        if next.ahead.is_empty() {
+            next.ahead.append(&mut next.attached);
+        }
+        next.others.push(moved_set);
+        Self { division: next.division.filter(|_| !next.ahead.is_empty()), ..next }
+    }
+
+    /// Returns the placement after the rest has taken the route to the other cluster, and all but these eras with it.
+    pub(crate) fn with_rest(&self, staying: &BTreeSet<u16>, attached: Option<MovedSet>) -> Self {
+        let kept =
+            |all: &[MovedSet]| Vec::from_iter(all.iter().filter(|one| staying.contains(&one.era)).cloned());
+        let attached =
+            kept(&self.attached).into_iter().chain(attached.filter(|one| !one.is_empty())).collect();
+        Self { ahead: kept(&self.ahead), attached, epoch_floor: self.epoch_floor, ..Self::default() }
+    }
+
+    fn without(&self, moved: &MovedSet) -> Self {
+        let mut next = Self { last_return: None, ..self.clone() };
+        next.moved_sets_mut().for_each(|moved_set| moved_set.remove(moved));
+        for all in [&mut next.ahead, &mut next.attached, &mut next.others] {
+            all.retain(|moved_set| !moved_set.is_empty());
+        }
+        next
+    }
+}
+
+pub(crate) fn applications_of(moved_sets: &[MovedSet]) -> BTreeSet<String> {
+    moved_sets.iter().flat_map(|moved_set| moved_set.applications.iter().cloned()).collect()
+}
+
+pub(crate) fn topics_of(moved_sets: &[MovedSet]) -> BTreeSet<String> {
+    moved_sets.iter().flat_map(|moved_set| moved_set.topics.iter().cloned()).collect()
+}
+
+impl ClusterLink {
+    /// Returns the placement of one of its routes, with the claims that were read so far.
+    pub(crate) fn placement(&self, route: &Route) -> anyhow::Result<Placement> {
+        let Some(placed) = &route.placed else { return Ok(Placement::default()) };
+        let mut placement: Placement = self.store.whole(&placed.key)?;
+        if !placed.is_by_owner {
+            placement = conversion::by_owner(placement, self, route.latest_era());
+        }
+        self.add_claims(&mut placement);
+        Ok(placement)
+    }
+}
+
+impl Placed {
+    /// Returns a new reference to a placement, and the records with it.
+    pub(crate) fn new(era: u16, placement: &Placement) -> anyhow::Result<(Self, Vec<Entry>)> {
+        let key = format!("{ERAS}{era}/placement/{}/", Uuid::new_v4().simple());
+        let records = pieces(&key, placement)?;
+        Ok((Self { era, key, is_by_owner: true }, records))
+    }
+}

@@ -1,0 +1,161 @@
+//! What a gateway tells the command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use verbatim_protocol::clock::now_ms;
+
+use crate::applications::Client;
+use crate::cluster::link::ClusterLink;
+use crate::cluster::store::{ANNOUNCED, REGISTRATIONS, decode};
+use crate::records::moving_set::MovingSet;
+use crate::timings::timings;
+
+pub(crate) const REPORTS: &str = "switch/gateway/";
+/// The levels of the releases whose gateways give the clients what a switch promises: of all applications, and of a wave.
+pub(crate) const SWITCHING_LEVEL: u16 = 1;
+pub(crate) const LEVEL: u16 = 3;
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// Names the gateway in messages.
+    pub(crate) address: String,
+    /// Its addresses of this cluster.
+    pub(crate) bootstrap: Vec<String>,
+    /// The route that it follows.
+    pub(crate) era: u16,
+    pub(crate) step: u64,
+    /// True if all changes that it has forwarded before this step are answered.
+    pub(crate) is_drained: bool,
+    pub(crate) checked: Option<Checked>,
+    pub(crate) clients: Vec<Client>,
+    /// Those that do not fit into the record.
+    #[serde(default)]
+    pub(crate) omitted_clients: usize,
+    /// The applications whose library needs a setting to survive the loss of a gateway.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) fragile_applications: BTreeSet<String>,
+    #[serde(default)]
+    pub(crate) level: u16,
+    /// True if it cannot serve a wave of this step yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lacks_wave: bool,
+    #[serde(default)]
+    pub(crate) aliases: Aliases,
+    /// The following fields change too often to be a reason for another report.
+    pub(crate) at_ms: i64,
+    #[serde(default)]
+    pub(crate) connections: u64,
+    /// Uses of topics below this offset have not been repeated for [`UNUSED`](crate::records::usage::UNUSED), by the gateway's own clock.
+    #[serde(default)]
+    pub(crate) unused_below: i64,
+}
+
+/// What a first wave would need, so that clients reach the brokers of both clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aliases {
+    pub addresses: Vec<String>,
+    pub problems: Vec<String>,
+}
+
+/// Another gateway that runs, as far as it has reported.
+#[derive(Debug)]
+pub struct Peer {
+    pub address: String,
+    pub clients: Vec<Client>,
+    pub omitted_clients: usize,
+}
+
+/// The result of a gateway's last look at the other cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checked {
+    /// The id of that cluster.
+    pub(crate) target: Option<String>,
+    /// The attempt for which it has also checked permissions.
+    pub(crate) attempt: Option<String>,
+    pub(crate) problems: Vec<String>,
+    /// The problems that only some waves have, by login. Only gateways of 4e9217dd report any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) of_logins: BTreeMap<String, String>,
+}
+
+impl Report {
+    /// Guesses by the clocks of two machines that the gateway runs. If they differ, it may run nevertheless.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.was_recent(now_ms())
+    }
+
+    /// Leaves out the clients of other applications.
+    pub(crate) fn restricted_to(mut self, moving_set: &MovingSet) -> Self {
+        self.clients.retain(|client| moving_set.has(&client.application()));
+        self.fragile_applications.retain(|name| moving_set.has(name));
+        self
+    }
+
+    fn was_recent(&self, at_ms: i64) -> bool {
+        Duration::from_millis(at_ms.abs_diff(self.at_ms)) < 3 * timings().report_interval
+    }
+}
+
+/// Returns the id of the gateway whose report has this key.
+pub(crate) fn gateway_of(key: &str) -> &str {
+    key.strip_prefix(REPORTS).and_then(|rest| rest.split('/').next()).unwrap_or_default()
+}
+
+impl ClusterLink {
+    /// Returns the names of the gateways that seemed to run when the last report was written, by their ids.
+    pub(crate) fn latest_gateways(&self, era: u16) -> anyhow::Result<BTreeMap<String, String>> {
+        let reports = self.reports()?;
+        let last_ms = reports.values().map(|report| report.at_ms).max().unwrap_or(0);
+        let running =
+            reports.into_iter().filter(|(_, report)| report.era == era && report.was_recent(last_ms));
+        Ok(running.map(|(key, report)| (gateway_of(&key).to_owned(), report.address)).collect())
+    }
+
+    /// Returns the gateways that seem to run, except for the one with this id.
+    pub(crate) fn peers_of(&self, id: &str) -> Vec<Peer> {
+        let others = self.reports().unwrap_or_default().into_iter().filter(|(key, _)| gateway_of(key) != id);
+        let running =
+            others.filter(|(key, report)| report.is_recent() || self.store.age(key) < Some(timings().lease));
+        running
+            .map(|(_, Report { address, clients, omitted_clients, .. })| Peer {
+                address,
+                clients,
+                omitted_clients,
+            })
+            .collect()
+    }
+
+    /// Returns the reports by their keys.
+    pub(crate) fn reports(&self) -> anyhow::Result<BTreeMap<String, Report>> {
+        self.store
+            .under(REPORTS)
+            .into_iter()
+            .map(|(key, value)| decode(&key, &value).map(|report| (key, report)))
+            .collect()
+    }
+
+    /// Returns the keys of the gateways that have not arrived, and may still serve waves on a lease from the other cluster.
+    pub(crate) fn announced_gateways(&self) -> Vec<String> {
+        self.store.under(REGISTRATIONS).into_keys().filter(|key| key.ends_with(ANNOUNCED)).collect()
+    }
+
+    /// Returns true if a gateway with such a report runs. One that seems old is watched for the time of a lease.
+    pub(crate) async fn has_running(&self, is_meant: impl Fn(&Report) -> bool) -> anyhow::Result<bool> {
+        let first = self.reports()?;
+        loop {
+            let mut meant = self.reports()?;
+            meant.retain(|_, report| is_meant(report));
+            if meant.iter().any(|(key, report)| report.is_recent() || first.get(key) != Some(report)) {
+                return Ok(true);
+            } else if meant.keys().all(|key| self.store.age(key).is_none_or(|age| age > timings().lease)) {
+                return Ok(false);
+            }
+            sleep(WATCH_INTERVAL).await;
+            self.store.sync().await?;
+        }
+    }
+}

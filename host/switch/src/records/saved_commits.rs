@@ -1,0 +1,49 @@
+//! Between waves, each cluster keeps the commits of the other one's groups for a fail-over. No mirror copies all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::link::ClusterLink;
+use crate::cluster::store::Entry;
+use crate::records::standby::difference;
+
+/// The offsets of a member, by topic and partition.
+pub(crate) type Commits = BTreeMap<String, BTreeMap<i32, i64>>;
+
+const SAVED: &str = "switch/commits/";
+
+impl ClusterLink {
+    /// Replaces what it keeps by the present commits of these groups at their owner.
+    pub(crate) async fn save_commits(&self, owner: &Self, groups: &BTreeSet<String>) -> anyhow::Result<()> {
+        let (listed, mut by_node) =
+            (owner.with_address(owner.cluster.groups().await)?, BTreeMap::<_, Vec<_>>::new());
+        for (id, node) in listed.iter().filter(|(id, _)| groups.contains(id)) {
+            by_node.entry(*node).or_default().push(id.as_str());
+        }
+        let mut saved = self.store.under(SAVED);
+        saved.retain(|key, _| key.strip_prefix(SAVED).is_some_and(|id| groups.contains(id)));
+        for (node, ids) in by_node {
+            for (id, offsets) in ids.iter().zip(owner.cluster.offsets_of_groups(node, &ids).await) {
+                // Its last commits stay, and a fail-over names the group either way.
+                let (Ok(offsets), mut commits) = (offsets, Commits::new()) else { continue };
+                for one in offsets {
+                    commits.entry(one.partition.topic).or_default().insert(one.partition.index, one.offset);
+                }
+                saved.insert(format!("{SAVED}{id}"), serde_json::to_vec(&commits)?.into());
+            }
+        }
+        self.store.write(&difference(self.store.under(SAVED), saved)).await
+    }
+
+    pub(crate) fn saved_commits(&self) -> BTreeMap<String, Commits> {
+        let all = self.store.under(SAVED).into_iter();
+        all.filter_map(|(key, value)| {
+            Some((key.strip_prefix(SAVED)?.to_owned(), serde_json::from_slice(&value).ok()?))
+        })
+        .collect()
+    }
+
+    /// Returns the records that delete them.
+    pub(crate) fn without_saved_commits(&self) -> Vec<Entry> {
+        self.store.removal(SAVED)
+    }
+}
