@@ -99,10 +99,10 @@ fn a_name_returns_alone_and_a_number_with_all_later_waves() {
 }
 
 #[test]
-fn the_last_wave_returns_without_what_earlier_ones_have_begun_since() {
-    let mut situation = after(COMPANY, &[["shop", "log", ""]]);
+fn the_last_wave_returns_without_what_transactions_tie_to_earlier_ones() {
+    let mut situation = after(COMPANY, &[["shop bill", "log", ""]]);
     situation.placement = situation.placement.with_rest(&[1].into(), None);
     let movement = situation.retreat(None, true).unwrap().unwrap();
-    assert_eq!(taken(&situation, &movement), names("sums dues billing archive"));
+    assert_eq!(taken(&situation, &movement), names("orders dues billing archive"));
     assert!(situation.retreat(Some(&Choice::Number(1)), true).unwrap().is_none());
 }
