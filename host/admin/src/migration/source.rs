@@ -28,19 +28,26 @@ pub(super) struct Source {
     pub(super) client: Client,
     pub(super) topics: Selection,
     pub(super) groups: Vec<Regex>,
+    /// All topics that the patterns can match, if they are literal like those of a wave.
+    names: Option<Vec<String>>,
 }
 
 impl Source {
     pub(super) fn new(client: &Client, config: &MirrorConfig) -> Self {
-        Self {
-            client: client.clone(),
-            topics: Selection::new(&config.topics, &config.exclude),
-            groups: config.groups.clone(),
-        }
+        let topics = Selection::new(&config.topics, &config.exclude);
+        let are_literal =
+            topics.names().map(|name| regex::escape(&name)).eq(config.topics.iter().map(Regex::as_str));
+        let names = are_literal.then(|| topics.names().collect());
+        Self { client: client.clone(), topics, groups: config.groups.clone(), names }
     }
 
     /// Returns the ends of the selected topics among these.
     pub(super) async fn ends(&self, among: Topics<'_>) -> Result<Ends, ClusterError> {
+        // Listing a large cluster would lengthen the hold.
+        let among = match (among, &self.names) {
+            (Topics::All, Some(names)) => Topics::Named(names),
+            _ => among,
+        };
         let mut topics = self.client.cluster.topics(among).await?;
         if matches!(among, Topics::All) {
             let selected =

@@ -240,9 +240,11 @@ impl CutOver {
             self.source.store.sync().await?;
         }
         let (of_versions, ids) = (self.check_versions().await?, self.moving_ids());
-        let (mut survey, needs) =
-            tokio::try_join!(Survey::read(leaving, scope, &ids), self.needs(route, scope))?;
-        needs.iter().for_each(|needs| needs.restrict(&mut survey));
+        let (mut survey, needs) = tokio::try_join!(
+            Survey::read(leaving, scope, &ids, self.movement.is_some()),
+            self.needs(route, scope)
+        )?;
+        needs.iter().for_each(|needs| needs.restrict(&mut survey, scope));
         let mut found = findings::of_clients(&survey, leaving, scope).with_waves(self.order.clone());
         found.problems.extend(needs.and_then(|needs| needs.problem));
         let (ours, theirs) =

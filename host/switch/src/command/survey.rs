@@ -92,14 +92,18 @@ impl Survey {
         open.map(|(of, one)| (of.clone(), one.transaction_start)).collect()
     }
 
+    /// Reads the source. For a wave, it looks at no other topics than those of the scope.
     pub(crate) async fn read(
         leaving: &Leaving<'_>,
         scope: &Scope,
         transactional_ids: &[String],
+        is_wave: bool,
     ) -> anyhow::Result<Self> {
         let (site, home) = (leaving.source, leaving.home);
         let of_topics = async {
-            let mut topics = site.with_address(site.cluster.topics(Topics::All).await)?;
+            let names = Vec::from_iter(scope.topics.iter().cloned());
+            let among = if is_wave { Topics::Named(&names) } else { Topics::All };
+            let mut topics = site.with_address(site.cluster.topics(among).await)?;
             let existing = of_applications(&topics);
             topics.retain(|topic| scope.topics.contains(&topic.name));
             Ok((site.producers(&topics).await?, topics, existing))

@@ -22,10 +22,11 @@ pub(in crate::migration) async fn copy(
     let Some(part) = &config.part else { return Ok(()) };
     let (Clusters { source, target }, ids) = (clusters, cut_over.groups());
     let own = patterns(ids.iter().map(String::as_str));
+    let owned = Vec::from_iter(part.movement.target_topics.iter().cloned());
     let (ours, theirs, listed) = tokio::join!(
         groups::read(&source.cluster, &own, false),
         groups::read(&target.cluster, &own, false),
-        target.cluster.topics(Topics::All)
+        target.cluster.topics(Topics::Named(&owned))
     );
     let (ours, theirs, listed) =
         (source.with_address(ours)?, target.with_address(theirs)?, target.with_address(listed)?);

@@ -153,7 +153,7 @@ impl CutOver {
         Ok(())
     }
 
-    /// Reads the facts  for a movement.
+    /// Reads the facts for a movement.
     pub(super) async fn look(&self, route: &Route, excluded: &Selection) -> anyhow::Result<Look> {
         let Self { source, target, home, .. } = self;
         let (at_source, at_target) =

@@ -32,7 +32,7 @@ impl CutOver {
         let names = Vec::from_iter(scope.topics.iter().cloned());
         let copies = async { target.with_address(target.cluster.topics(Topics::Named(&names)).await) };
         let (mut survey, copies, needs, ()) = tokio::try_join!(
-            Survey::read(&leaving, scope, &ids),
+            Survey::read(&leaving, scope, &ids, self.movement.is_some()),
             copies,
             self.needs(&route, scope),
             self.copy_records()
@@ -41,7 +41,7 @@ impl CutOver {
         let idle = self.omit_idle(&mut survey)?;
         let mut obstacles = Vec::from_iter(findings::open_transactions(&survey.transactions));
         if let Some(needs) = &needs {
-            needs.restrict(&mut survey);
+            needs.restrict(&mut survey, scope);
             obstacles.extend(needs.problem.clone());
         }
         let found = findings::of_clients(&survey, &leaving, scope);

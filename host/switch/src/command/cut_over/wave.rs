@@ -38,10 +38,10 @@ pub(super) struct Needs {
 
 impl Needs {
     /// Replaces what the survey knows about the topics of all clients.
-    pub(super) fn restrict(&self, survey: &mut Survey) {
+    pub(super) fn restrict(&self, survey: &mut Survey, scope: &Scope) {
         survey.used_topics.clone_from(&self.needed);
         survey.idle_topics.clear();
-        survey.unselected.retain(|topic| self.taken.contains(topic));
+        survey.unselected = &self.taken - &scope.topics;
     }
 }
 
