@@ -1,5 +1,6 @@
 //! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls`, with the rule `json-schema` or
-//! with `schema-registry` for `avro`, and `kroxylicious` without a filter. Both validators are also measured as native code.
+//! with `schema-registry` for `avro`, `avro-id` and `avro-mask`, and `kroxylicious` without a filter.
+//! The part `native` measures both validators without WebAssembly.
 //! The part `switch` compares a gateway with `--target` before a switch, between two waves, and afterwards.
 //! The values are 1 KiB of JSON or Avro, and latency is measured at 1,000 of them per second. The part `idle`
 //! measures the memory for connections, without and with TLS.
@@ -57,6 +58,13 @@ const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "i
     {"name": "note", "type": "string"}]}"#;
 /// The routes with a rule, and their schemas.
 const RULES: [(&str, &str); 2] = [("json-schema", SCHEMA), ("avro", AVRO)];
+
+/// The routes with the rule `schema-registry`, and the options of their deployments.
+const WITH_REGISTRY: [(&str, &[&str]); 3] = [
+    ("avro-id", &["--config", "schema-registry.check=id"]),
+    ("avro", &[]),
+    ("avro-mask", &["--mask", "$.id"]),
+];
 
 /// A way to the broker. Its topic has the same name.
 #[derive(Serialize)]
@@ -125,7 +133,9 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     let (broker, mut gateway) = (bench::client(kafka)?, Gateway::start(&kafka.bootstrap(), &[])?);
     let route = |name, address, proxy| Route { name, address, proxy, rounds: Vec::new() };
     let mut routes = vec![route("direct", kafka.bootstrap().parse()?, None)];
-    let own = ["gateway", "json-schema", "avro"].into_iter().filter(|name| is_selected(name));
+    let own = ["gateway", "json-schema", "avro-id", "avro", "avro-mask"]
+        .into_iter()
+        .filter(|name| is_selected(name));
     routes.extend(own.map(|name| route(name, gateway.address(), Some(gateway.process()))));
     let secured = is_selected("tls").then(|| with_tls(kafka, &[])).transpose()?;
     routes.extend(secured.iter().map(|one| route("tls", one.address(), Some(one.process()))));
@@ -141,21 +151,30 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
             &gateway,
             &broker,
             "json-schema",
-            ["bundled:json-schema", "--schema", &schema.path().to_string_lossy()],
+            &["bundled:json-schema", "--schema", &schema.path().to_string_lossy()],
         )?;
     }
-    let registry = if is_selected("avro") { Some(Registry::start()?.context("no registry")?) } else { None };
-    let id = registry.as_ref().map_or(Ok(0), |registry| {
-        deploy(&gateway, &broker, "avro", ["bundled:schema-registry", "--registry", &registry.url])?;
-        registry.register("avro-value", AVRO)
-    })?;
+    let (mut registry, mut id) = (None, 0);
+    for (name, options) in WITH_REGISTRY.into_iter().filter(|(name, _)| is_selected(name)) {
+        registry = registry.map_or_else(Registry::start, |running| Ok(Some(running)))?;
+        let registry = registry.as_ref().context("no registry")?;
+        deploy(
+            &gateway,
+            &broker,
+            name,
+            &[&["bundled:schema-registry", "--registry", &registry.url], options].concat(),
+        )?;
+        // A schema has the same id in all subjects.
+        id = registry.register(&format!("{name}-value"), AVRO)?;
+    }
     take_turns(&broker, &mut routes, rounds, Clients::start(percent, id)?)?;
     let judged = gateway.metric(r#"verbatim_gateway_batches_total{verdict="accepted"}"#)?;
     ensure!(
-        (judged > 0) == RULES.iter().any(|(name, _)| is_selected(name)),
+        (judged > 0) == (registry.is_some() || is_selected("json-schema")),
         "the rules have judged {judged} batches"
     );
     print_table(&routes);
+    println!("the gateway's largest memory: {} MiB", gateway.status_kib("VmHWM")? / 1_024);
     gateway.stop().map(|()| routes)
 }
 
@@ -205,9 +224,9 @@ fn take_turns(
 }
 
 /// Deploys the rule for a topic's name, where it stays while the topic is deleted and created.
-fn deploy(gateway: &Gateway, broker: &Client, topic: &str, rule: [&str; 3]) -> anyhow::Result<()> {
+fn deploy(gateway: &Gateway, broker: &Client, topic: &str, rule: &[&str]) -> anyhow::Result<()> {
     bench::create_topic(broker, topic, 1)?;
-    gateway.module(&[&["deploy", "--topics", topic], &rule[..]].concat())?.success()?;
+    gateway.module(&[&["deploy", "--topics", topic], rule].concat())?.success()?;
     bench::delete_topic(broker, topic)
 }
 
@@ -252,7 +271,7 @@ impl Clients {
         // Latency comes first, while the disk has nothing to write.
         let (p50_ms, p99_ms) = self.ask("latency", route, 8)?;
         let (produce, consume) = (self.transfer("produce", route, 5)?, self.transfer("consume", route, 3)?);
-        let rule = RULES.into_iter().find(|(name, _)| *name == route.name);
+        let rule = RULES.into_iter().find(|(name, _)| *name == route.name && is_selected("native"));
         let native_seconds_per_gb = rule.map(|rule| self.native(rule)).transpose()?;
         Ok(Round { produce, consume, p50_ms, p99_ms, native_seconds_per_gb })
     }

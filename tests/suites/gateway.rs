@@ -42,6 +42,7 @@ const THEN: &[(&str, Check)] = &[
     ("masking", masking::records_are_stored_as_changed),
     ("dropping", refusals::no_record_is_dropped),
     ("failing", refusals::a_failing_rule_lets_nothing_pass),
+    ("watching", refusals::a_watched_module_refuses_nothing),
 ];
 /// The only part with a large module. Other deployments would wait for its compilation, and other clients would prolong it.
 const LAST: &[(&str, Check)] = &[("schema", refusals::only_invalid_batches_fail)];

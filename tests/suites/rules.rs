@@ -5,11 +5,13 @@
 mod cluster;
 mod crashes;
 mod deployments;
+mod effects;
 mod files;
 mod future;
 mod json_schema;
 mod languages;
 mod samples;
+pub(crate) mod watching;
 
 use anyhow::{Context, ensure};
 use std::fs;

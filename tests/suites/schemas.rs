@@ -24,6 +24,7 @@ use verbatim_tests::{BesideLog as _, bench, programs, tools, wait_for};
 const PATIENCE: Duration = Duration::from_secs(120);
 const AGAIN: i16 = 56;
 const INVALID_RECORD: i16 = 87;
+const FORMATS: [&str; 3] = ["avro", "protobuf", "json"];
 const RULE: &str = "bundled:schema-registry";
 /// The Avro value of [`Registry::add`].
 const VALID: &[u8] = b"\x02a";
@@ -36,11 +37,28 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
     for topic in ["avro", "protobuf", "json", "by-record", "by-both", "raw"] {
         bench::create_topic(&cluster, topic, 1)?;
     }
+    for format in FORMATS {
+        bench::create_topic(&cluster, &format!("gateway-{format}"), 1)?;
+    }
     let front = Front::start(&registry)?;
     let mut gateway =
         Gateway::start(&kafka.bootstrap(), &["--registry-config", &front.properties("wrong")?])?;
     let checked = mistakes_are_explained(&gateway, &front)
         .and_then(|()| real_serializers_work(&gateway, &registry, &front))
+        .and_then(|()| {
+            masks_follow_schemas(
+                &registry,
+                [&gateway.bootstrap(), &front.url, "gateway"],
+                ["--gateway", &gateway.address().port().to_string()],
+            )
+        })
+        .and_then(|()| {
+            ensure!(
+                gateway.get("/status.json")?.1.contains("module schema-registry on topic gateway-avro"),
+                "the renamed field is no problem"
+            );
+            Ok(())
+        })
         .and_then(|()| random_ids_harm_nobody(&gateway, &registry, &front))
         .and_then(|()| known_schemas_outlast_the_registry(&mut gateway, &registry))
         .and_then(|()| the_password_appears_nowhere(&gateway, &kafka));
@@ -49,7 +67,23 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--append-threads", "1"]);
     let host = home.start()?;
     a_host_waits_for_schemas(&host, &registry).beside("the host", || host.log())?;
+    for format in FORMATS {
+        host.create_topic(&format!("host-{format}"), 1, &["produce.at.offset.rewrite=allow"])?;
+    }
+    masks_follow_schemas(
+        &registry,
+        [&host.bootstrap(), &registry.url, "host"],
+        ["--data", &host.data().to_string_lossy()],
+    )?;
     tools_judge_stored_records(&kafka, &host, &registry)
+}
+
+fn masks_follow_schemas(registry: &Registry, place: [&str; 3], modules: [&str; 2]) -> anyhow::Result<()> {
+    let mut script = registry.script("masks.py");
+    script.arg(&registry.url).args(place).arg(programs::verbatim()?).args(modules);
+    let printed = run::run_within(&mut script, b"", 3 * PATIENCE)?.success()?;
+    ensure!(printed.contains("no valid record has failed"), printed);
+    Ok(())
 }
 
 fn deploy(gateway: &Gateway, url: &str, line: &str) -> anyhow::Result<Output> {
@@ -124,7 +158,8 @@ fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front)
                 .requests()?
                 .iter()
                 .skip(before)
-                .filter(|path| path.len() > "/schemas/ids/1000000".len() && !path.ends_with('s'))
+                .filter_map(|path| path.strip_prefix("/schemas/ids/")?.split('?').next()?.parse::<u32>().ok())
+                .filter(|id| *id >= 1 << 24)
                 .count(),
         )
     };
@@ -275,5 +310,15 @@ fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry)
     );
     fails(verbatim(line), "refuses the batch at offset 4")?;
     ensure!(Client::connect(target.address())?.latest(("protobuf", 0))?.0 == 4);
+    let masking =
+        "--target-config produce.at.offset.rewrite=allow --target-config schema-registry.mask.$.note=auto";
+    verbatim(format!(
+        "mirror --direct --source {source} --target {} --topics json --once {rule} {masking}",
+        target.bootstrap()
+    ))?
+    .success()?;
+    let copy =
+        String::from_utf8_lossy(&Client::connect(target.address())?.fetch_all(("json", 0), 0)?).into_owned();
+    ensure!(copy.contains("***") && !copy.contains("fragile"), copy);
     Ok(())
 }

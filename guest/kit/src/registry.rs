@@ -34,7 +34,7 @@ use core::fmt;
 #[cfg(not(target_arch = "wasm32"))]
 use self::simulated as host;
 #[cfg(not(target_arch = "wasm32"))]
-pub use self::simulated::simulate;
+pub use self::simulated::{simulate, take_reports};
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -118,4 +118,38 @@ pub fn get(id: u32) -> Result<Schema, Missing> {
 /// Fails as [`get`] does.
 pub fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
     host::has_subject(id, subject)
+}
+
+/// Returns the id of the schema with this GUID, which some serializers put into a header. In a native test, both are the same number.
+///
+/// # Errors
+/// Fails as [`get`] does.
+pub fn id_of_guid(guid: u128) -> Result<u32, Missing> {
+    host::id_of_guid(guid)
+}
+
+/// Returns the ids of the subject's versions before the one with this id, the latest first.
+///
+/// # Errors
+/// Fails as [`get`] does.
+pub fn earlier_versions(id: u32, subject: &str) -> Result<Vec<u32>, Missing> {
+    host::earlier_versions(id, subject)
+}
+
+/// What the host does with a [`report`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Severity {
+    /// Only a deployment shows it. It shows the rule a value for each version of the topic's subject, which ends right after the id.
+    Note,
+    /// It is a problem of the host, and raises an alert.
+    Problem,
+    /// In addition, the host ignores the verdict on this record, and the producer gets a retriable error.
+    Blocking,
+}
+
+/// Tells the operator what is wrong with a schema or with the rule's keys, and what to do about it. The text must not contain data
+/// of a record.
+pub fn report(severity: Severity, text: &str) {
+    host::report(severity, text);
 }

@@ -30,7 +30,7 @@ const EXPORTS: &str = "
     }
 
     world registry {
-        import verbatim:registry/schemas@1.0.0;
+        import verbatim:registry/schemas@1.1.0;
     }
 ";
 

@@ -71,6 +71,12 @@ pub(super) enum Operation {
         future_topics: bool,
         /// Keys to set on these topics.
         config: Vec<(String, String)>,
+        /// Paths to mask, with their replacements. An earlier release refuses this field and the next one.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        masks: Vec<(String, String)>,
+        /// Lets it only watch these topics.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        watch: bool,
         /// As for a swap.
         shadow: Option<Bound>,
         /// As for a swap.
@@ -78,6 +84,8 @@ pub(super) enum Operation {
         /// As for a swap.
         force: bool,
     },
+    /// Enforces a module on the topics that match, or on all of its topics, or lets it only watch them.
+    Mode { name: String, topics: Vec<String>, watch: bool, dry_run: bool, force: bool },
     /// Takes a module off topics, or removes it.
     Remove {
         /// The name that topics select the module by.

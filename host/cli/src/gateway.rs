@@ -158,7 +158,7 @@ async fn serve(
         (gateway.local_addr(), gateway.metrics_addr(), BTreeMap::from_iter(gateway.ports()));
     let served = async {
         let handler =
-            operations::of_gateway(modules, gateway.topics(), gateway.patterns(), gateway.readiness());
+            operations::of_gateway(modules, gateway.topics(), gateway.configs(), gateway.readiness());
         let control = Control::of_gateway(listen.port(), remote, handler).await?;
         let started = Started {
             version: crate::VERSION,

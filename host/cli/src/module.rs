@@ -59,6 +59,10 @@ pub(super) enum Module {
     ///
     /// In a cluster, all hosts or gateways follow. Repeating the command does no harm.
     Deploy(deploy::Deploy),
+    /// Let the verdicts of a watched module take effect
+    Enforce(deploy::Mode),
+    /// Let a module only count what it would refuse or change, as after `deploy --watch`
+    Watch(deploy::Mode),
     /// Take a module off topics, or remove it from a running host or gateway
     Remove(deploy::Remove),
     /// Replace a module of a running host or gateway without interruption
@@ -91,6 +95,8 @@ impl Module {
             Self::Test(test) => test.run(budgets, broker, output),
             Self::Bench(bench) => bench.run(budgets, broker, output),
             Self::Deploy(deploy) => deploy.run(serve, output),
+            Self::Enforce(mode) => mode.run(false, serve, output),
+            Self::Watch(mode) => mode.run(true, serve, output),
             Self::Remove(remove) => remove.run(serve, output),
             Self::Swap(swap) => swap.run(serve, output),
             Self::Status(status) => status.run(serve, output),

@@ -288,6 +288,11 @@ pub(super) enum LogFormat {
     Json,
 }
 
+/// Returns true if somebody can see a question and answer it.
+pub(super) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && shows_messages()
+}
+
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {

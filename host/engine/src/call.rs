@@ -88,6 +88,16 @@ impl Incoming {
         }
     }
 
+    /// Wraps a batch whose checksum the engine has checked or computed.
+    pub(crate) fn sealed(header: Header, bytes: Bytes) -> Self {
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        Self {
+            bytes,
+            facts: Batch { header, length, crc_ok: true, short_header: false, producer: None },
+            digest: OnceLock::new(),
+        }
+    }
+
     /// Returns the digest of the received bytes. It identifies a batch that was stored with different
     /// records. Computed once.
     pub fn digest(&self) -> Digest {

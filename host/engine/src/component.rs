@@ -18,6 +18,7 @@ mod sandbox;
 mod state;
 mod store;
 mod ticker;
+mod watching;
 
 pub use compiler::Compiler;
 pub use engine::{Engine, EngineSettings};

@@ -5,6 +5,7 @@ use verbatim_contract::{Description, Position, Replica};
 use crate::judged::Judged;
 use crate::registry::Awaited;
 use crate::review::review;
+use crate::watch::Findings;
 use crate::{Call, Denied, Failure, Misconfigured, Partition, RefusedRecord, Stamp};
 
 /// Judges Produce requests. Each append thread has its own judge and calls it synchronously.
@@ -20,7 +21,7 @@ pub trait Judge<P: Partition> {
     /// admission module, or that of the previous rule. Returns a denied request unchanged. If this judge is not a
     /// rule, the request fails.
     fn review(&mut self, judged: Judged<P>) -> Judged<P> {
-        review(judged, |call, partition| of_other_kind(false, self.describe(), call, partition))
+        review(judged, false, |call, partition| of_other_kind(false, self.describe(), call, partition))
     }
 
     /// Returns the records that a rule refused when it last denied a request. They belong to the batch that the refusal
@@ -64,6 +65,12 @@ pub trait Judge<P: Partition> {
     #[doc(hidden)]
     fn awaited(&self) -> Option<Awaited> {
         None
+    }
+
+    /// Takes what the last call has to tell the operator.
+    #[doc(hidden)]
+    fn take_findings(&mut self) -> Findings {
+        Findings::default()
     }
 
     /// Returns the largest size that the module's memory has had, in bytes, or 0 if this is unknown.

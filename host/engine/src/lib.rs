@@ -130,6 +130,8 @@ mod component;
 mod digest;
 mod failure;
 mod former;
+#[doc(hidden)]
+pub mod fuse;
 mod hidden;
 mod judge;
 mod judged;
@@ -151,6 +153,8 @@ mod stage;
 mod stamp;
 mod swap;
 mod verify;
+#[doc(hidden)]
+pub mod watch;
 
 pub use verbatim_contract as contract;
 

@@ -87,6 +87,12 @@ pub trait Partition: Any + Send {
         None
     }
 
+    /// Returns a name for the producer of the request, under which the verdicts of a watched module are counted.
+    #[doc(hidden)]
+    fn client(&mut self) -> String {
+        String::new()
+    }
+
     /// Logs a line that the module wrote. Its size and rate are already limited.
     fn trace(&mut self, line: &str);
 }

@@ -25,6 +25,8 @@ pub struct Plan {
     pub(crate) source: Option<SourcePosition>,
     /// Whether the request only repeated stored data and may therefore be old.
     pub(crate) may_be_old: bool,
+    /// Whether a rule has changed a batch.
+    pub(crate) is_revised: bool,
 }
 
 impl Plan {

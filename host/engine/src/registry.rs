@@ -42,11 +42,32 @@ pub struct Question {
     pub subject: Option<String>,
     /// The arrival of the request. A "no" from before it does not count, because producers register a schema just before they use it.
     pub since_ms: i64,
+    pub wanted: Wanted,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Wanted {
+    #[default]
+    Schema,
+    IdOfGuid(u128),
+    /// The ids of the subject, the latest first: those that it has now, or those before the id, including deleted ones.
+    Versions,
+    EarlierVersions,
+}
+
+impl std::fmt::Display for Question {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.wanted {
+            Wanted::IdOfGuid(guid) => write!(out, "the schema with GUID {guid:032x}"),
+            _ => write!(out, "the schema with id {}", self.id),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Found(Arc<Schema>),
+    Ids(Vec<u32>),
     OtherSubject,
     Unknown,
     Unusable(String),
@@ -91,12 +112,17 @@ impl Awaited {
     /// Waits until the batch can be judged again, unless its request, which arrived at `begun`, has waited enough.
     pub async fn wait(self, begun: Instant) -> Result<(), String> {
         // The producer's retry finds the answer, even if this request cannot wait for it.
-        let (id, fetching) = (self.question.id, self.registries.fetch(self.question));
+        let (schema, fetching) = (self.question.to_string(), self.registries.fetch(self.question));
         let fetched = match begun.elapsed() < PATIENCE {
             true => fetching.await,
             false => Err("the request has waited too long for other schemas".to_owned()),
         };
-        fetched.map_err(|cause| format!("the schema with id {id} cannot be checked yet: {cause}"))
+        fetched.map_err(|cause| format!("{schema} cannot be checked yet: {cause}"))
+    }
+
+    /// Asks the registry for the sake of later requests.
+    pub(crate) fn prefetch(self) {
+        drop(self.registries.fetch(self.question));
     }
 
     /// Works like [`Self::wait`], but blocks the thread.

@@ -1,11 +1,15 @@
 //! Applies a rule to a request that an admission module has accepted.
 //!
 //! The rule gets a call of its own, whose batches are those that the plan would append. It therefore never sees a damaged,
-//! misplaced or repeated batch, and it sees the changes of the rules before it.
+//! misplaced or repeated batch, and it sees the changes of the modules before it. Only the bundled validators do not see the masks of
+//! `redact`, because a schema describes what producers send.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use verbatim_batch::HEADER_LEN;
+use verbatim_batch::{Codec, HEADER_LEN, Header, OVERHEAD_LEN, Records};
 
+use crate::rewrite::sealed;
 use crate::{Call, Denied, Incoming, Judged, Partition, Placed, Plan};
 
 /// The maximum number of refused records that are reported for a request.
@@ -30,33 +34,105 @@ impl RefusedRecord {
 }
 
 /// Lets `rule` judge the batches of an accepted request, and adds its changes to the plan.
-pub(crate) fn review<P: Partition>(judged: Judged<P>, rule: impl FnOnce(Call, P) -> Judged<P>) -> Judged<P> {
+pub(crate) fn review<P: Partition>(
+    judged: Judged<P>,
+    is_validator: bool,
+    mut rule: impl FnMut(Call, P) -> Judged<P>,
+) -> Judged<P> {
     let Judged { call, mut partition, verdict } = judged;
     let mut plan = match verdict {
         Ok(plan) if !plan.appends.is_empty() => plan,
         verdict => return Judged { call, partition, verdict },
     };
-    let batches = plan.appends.iter().map(|placed| as_stored(&call, placed)).collect();
-    let own = Call { policy: call.policy.clone(), entries: Vec::new(), batches, ..call };
-    partition.start_over();
-    let Judged { partition, verdict, .. } = rule(own, partition);
-    let verdict = match verdict {
-        Ok(reviewed) => {
+    let mut ask = |batches, mut partition: P| {
+        partition.start_over();
+        rule(Call { policy: call.policy.clone(), entries: Vec::new(), batches, ..call }, partition)
+    };
+    let originals = is_validator.then(|| unmasked(&call, &plan, &mut partition)).flatten();
+    let stored = || plan.appends.iter().map(|placed| as_stored(&call, placed)).collect();
+    let own = match originals {
+        None => ask(stored(), partition),
+        Some(originals) => match ask(originals, partition) {
+            // Its changes of the originals would undo the masks.
+            own if has_changes(&own) => ask(stored(), own.partition),
+            own => own,
+        },
+    };
+    let verdict = match (has_changes(&own), own.verdict) {
+        (false, Ok(_)) => Ok(plan),
+        (true, Ok(reviewed)) => {
             for (placed, Placed { header, head, payload, .. }) in
                 plan.appends.iter_mut().zip(reviewed.appends)
             {
                 (placed.header, placed.head, placed.payload) = (header, head, payload);
             }
-            Ok(plan)
+            Ok(Plan { is_revised: true, ..plan })
         }
-        Err(Denied::Refused(mut refusal)) => {
+        (_, Err(Denied::Refused(mut refusal))) => {
             let placed = refusal.batch.and_then(|place| plan.appends.get(usize::try_from(place).ok()?));
             refusal.batch = placed.map(|placed| placed.index);
             Err(Denied::Refused(refusal))
         }
-        Err(failed) => Err(failed),
+        (_, failed) => failed,
     };
-    Judged { call, partition, verdict }
+    Judged { call, partition: own.partition, verdict }
+}
+
+fn has_changes<P>(judged: &Judged<P>) -> bool {
+    judged
+        .verdict
+        .iter()
+        .flat_map(|plan| &plan.appends)
+        .any(|placed| replaced(&judged.call, placed).is_some())
+}
+
+/// Returns the received batch if other records take its place.
+pub(crate) fn replaced<'a>(call: &'a Call, placed: &Placed) -> Option<&'a Incoming> {
+    let batch = call.batches.get(usize::try_from(placed.index).ok()?)?;
+    let payload = batch.bytes.get(HEADER_LEN..).unwrap_or_default();
+    (!std::ptr::eq(payload, &*placed.payload) && *payload != placed.payload).then_some(batch)
+}
+
+/// Returns the remaining records as the producer has sent them, if `redact` has changed some and no rule has.
+fn unmasked(call: &Call, plan: &Plan, partition: &mut dyn Partition) -> Option<Vec<Incoming>> {
+    let is_changed = plan.appends.iter().any(|placed| replaced(call, placed).is_some());
+    if plan.is_revised || !is_changed || partition.keys("redact").is_empty() {
+        return None;
+    }
+    let original = |placed: &Placed| {
+        let stored = as_stored(call, placed);
+        let Some(received) = replaced(call, placed) else { return Some(stored) };
+        let (sent, left) = (
+            partition.inflated(placed.index, received).ok()?,
+            partition.inflated(placed.index, &stored).ok()?,
+        );
+        let left = BTreeMap::from_iter(by_offset(&left));
+        let records =
+            Vec::from_iter(by_offset(&sent).filter_map(|(delta, bytes)| left.get(&delta).map(|_| bytes)))
+                .concat();
+        let header = Header {
+            attributes: placed.header.attributes.with_codec(Codec::None),
+            batch_length: i32::try_from(HEADER_LEN - OVERHEAD_LEN + records.len()).ok()?,
+            ..placed.header
+        };
+        Some(Incoming::new([&sealed(header, &records).to_bytes()[..], &records].concat().into()))
+    };
+    plan.appends.iter().map(original).collect()
+}
+
+/// Returns the offset delta and the bytes of each record.
+pub(crate) fn by_offset(plain: &[u8]) -> impl Iterator<Item = (i32, &[u8])> {
+    let mut records = Records::new(plain, i32::MAX);
+    std::iter::from_fn(move || {
+        let (before, record) = (records.rest(), records.next()?.ok()?);
+        Some((record.offset_delta, before.get(..before.len() - records.rest().len())?))
+    })
+}
+
+/// Returns a batch of a rule's own call as it is.
+pub(crate) fn unchanged(index: u32, batch: &Incoming) -> Placed {
+    let (header, payload) = (batch.facts.header, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+    Placed { index, header, head: header.to_bytes(), payload, received: None }
 }
 
 /// Returns the result of a rule's own call, of which only the batches count.
@@ -71,17 +147,18 @@ pub(crate) fn plan_of(call: &Call, appends: Vec<Placed>) -> Plan {
         start: position.start,
         shown_epoch: position.shown_epoch,
         source: None,
+        is_revised: false,
         may_be_old: false,
     }
 }
 
 /// Returns a batch as it would be stored. Copies it only if it differs from the received one.
-fn as_stored(call: &Call, placed: &Placed) -> Incoming {
+pub(crate) fn as_stored(call: &Call, placed: &Placed) -> Incoming {
     let is_same = |batch: &&Incoming| {
         let parts = batch.bytes.split_at_checked(HEADER_LEN);
         parts.is_some_and(|(head, payload)| head == placed.head && std::ptr::eq(payload, &*placed.payload))
     };
     let received = usize::try_from(placed.index).ok().and_then(|index| call.batches.get(index));
-    let copy = || Incoming::new(Bytes::from([&placed.head[..], &placed.payload].concat()));
+    let copy = || Incoming::sealed(placed.header, Bytes::from([&placed.head[..], &placed.payload].concat()));
     received.filter(is_same).cloned().unwrap_or_else(copy)
 }

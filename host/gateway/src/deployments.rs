@@ -33,6 +33,9 @@ const SAMPLE: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 256 << 10
 /// The time for which a command waits for the copy of the rules at the other cluster.
 const COPY_MAX: Duration = Duration::from_secs(5);
 
+/// The time for which a status waits for the list of topics.
+const LIST_MAX: Duration = Duration::from_secs(2);
+
 /// The view of one command.
 pub(crate) struct Deployments {
     shared: Arc<Shared>,
@@ -222,8 +225,15 @@ impl Site for Deployments {
         self.side().table().modules.patterns.clone()
     }
 
-    fn check_releases(&self, dry_run: bool, requester: &dyn Requester) -> Result<(), String> {
-        self.runtime.block_on(self.refuse_earlier(dry_run, requester)).map_err(|error| format!("{error:#}"))
+    fn check_releases(
+        &self,
+        needed: verbatim_modules::site::Ability,
+        dry_run: bool,
+        requester: &dyn Requester,
+    ) -> Result<(), String> {
+        self.runtime
+            .block_on(self.refuse_earlier(needed, dry_run, requester))
+            .map_err(|error| format!("{error:#}"))
     }
 
     fn keep_patterns(&self, entries: &[Entry]) -> Result<(), String> {
@@ -247,6 +257,17 @@ impl Site for Deployments {
     fn forwards(&self) -> bool {
         true
     }
+}
+
+/// Returns the configs of all topics, and the patterns. During an outage, the topics that only a pattern covers are missing.
+pub(crate) async fn configs(side: &Side) -> (BTreeMap<String, Properties>, Patterns) {
+    let (listed, table) =
+        (timeout(LIST_MAX, list(side)).await.ok().and_then(Result::ok).unwrap_or_default(), side.table());
+    let all = listed
+        .into_keys()
+        .chain(table.topics().into_keys())
+        .map(|topic| (topic.clone(), table.covered(&topic)));
+    (all.collect(), table.modules.patterns.clone())
 }
 
 async fn list(side: &Side) -> anyhow::Result<BTreeMap<String, Vec<PartitionInfo>>> {

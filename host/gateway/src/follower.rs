@@ -13,7 +13,7 @@ use verbatim_switch::{Applied, timings};
 use self::loader::Loader;
 use crate::rules::Rules;
 use crate::shared::Shared;
-use crate::table::{FORMAT, Missing, Report, Table};
+use crate::table::{LEVEL, Missing, Report, Table};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,7 @@ impl Follower {
             *revision != table.revision && shared.switch.gate.lease_left() > timings().lease / 3
         };
         if !(is_loading && self.applied.as_ref().is_none_or(can_wait)) {
-            let report = Report { address: shared.address.clone(), missing, format: FORMAT };
+            let report = Report { address: shared.address.clone(), missing, format: LEVEL };
             let due = (era.number, table.revision, report);
             report_failure(shared, &due.2);
             if self.applied.as_ref() != Some(&due) {

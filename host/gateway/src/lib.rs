@@ -55,20 +55,12 @@ mod warnings;
 mod withheld;
 mod workers;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinHandle, JoinSet};
-use verbatim_modules::{Modules, Topics};
-use verbatim_monitor::{Endpoint, Health, Site as _};
-use verbatim_net::server::{Server, Simulated};
-use verbatim_switch::Participant;
-pub use verbatim_switch::{Assurances, FailedOver, Losses, respect_waves};
-
 pub use broker_names::BrokerNames;
 use brokers::Brokers;
 pub use config::{Access, Config};
@@ -77,6 +69,16 @@ use follower::Follower;
 pub use logins::Logins;
 pub use recovery::{Recovered, accept_loss, fail_over};
 use shared::Shared;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, JoinSet};
+use verbatim_broker::patterns::Patterns;
+use verbatim_modules::site::Properties;
+use verbatim_modules::{Modules, Topics};
+use verbatim_monitor::{Endpoint, Health, Site as _};
+use verbatim_net::server::{Server, Simulated};
+use verbatim_switch::Participant;
+pub use verbatim_switch::{Assurances, FailedOver, Losses, respect_waves};
 pub use warnings::warnings;
 use workers::Workers;
 
@@ -214,11 +216,10 @@ impl Gateway {
         move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
     }
 
-    /// Returns a function that tells the patterns for future topics, without a request to the cluster.
-    #[doc(hidden)]
-    pub fn patterns(&self) -> impl Fn() -> verbatim_broker::patterns::Patterns + Send + Sync + use<> {
-        let shared = Arc::clone(&self.shared);
-        move || shared.active().table().modules.patterns.clone()
+    /// Returns a function that tells the configs of the topics and the patterns for future ones. It blocks the thread briefly.
+    pub fn configs(&self) -> impl Fn() -> (BTreeMap<String, Properties>, Patterns) + Send + Sync + use<> {
+        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        move || runtime.block_on(deployments::configs(shared.active()))
     }
 
     /// Returns a function that tells whether the gateway forwards requests.

@@ -8,14 +8,13 @@ mod sequences;
 mod turns;
 mod unforwarded;
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use verbatim_batch::Header;
 use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_modules::forwarded::Refusal;
 use verbatim_protocol::ErrorCode;
-use verbatim_protocol::messages::ProduceRequest;
 use verbatim_switch::Eras;
 
 pub(crate) use self::enlarged::Enlarged;
@@ -25,25 +24,27 @@ use self::retries::{LOOK_MAX, Log};
 pub(crate) use self::sequences::Sequences;
 pub(crate) use self::turns::Turns;
 pub(crate) use self::unforwarded::Unforwarded;
-use crate::rules::Rules;
 use crate::shared::Shared;
 
-/// Judges the batches that are not `refused` yet. Returns an error if the connection must be closed.
-pub(crate) async fn judge(
-    shared: &Shared,
-    eras: &Eras,
-    rules: Arc<Rules>,
-    request: ProduceRequest,
-    api_version: i16,
-    refused: Refused,
-) -> Result<Judged, String> {
-    let has_rules = request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str()));
-    let (earlier, mut judged) = (refused.batches.len(), Judged::new(request, api_version, rules, refused));
+/// The time after which a request gives up a thread for modules, or the thread of its connection.
+const TURN: Duration = Duration::from_millis(5);
+const TURN_IN_PLACE: Duration = Duration::from_millis(2);
+
+/// Judges the batches that are not refused yet. Returns an error if the connection must be closed.
+pub(crate) async fn judge(shared: &Shared, eras: &Eras, mut judged: Judged) -> Result<Judged, String> {
+    let has_rules =
+        judged.request.topic_data.iter().any(|topic| judged.rules.topics.contains_key(topic.name.as_str()));
+    let earlier = judged.refused.batches.len();
     if !has_rules {
         return Ok(judged);
     }
+    judged = judged.advance(TURN_IN_PLACE, |write| shared.admission.judge_briefly(write));
+    judged.wait_for_schema().await;
     while !judged.is_complete() {
-        judged = shared.admission.run(|admission| judged.advance(admission)).await?;
+        judged = shared
+            .admission
+            .run(|admission| judged.advance(TURN, |write| Some(admission.judge(write))))
+            .await?;
         judged.wait_for_schema().await;
     }
     if !judged.enlarged.is_empty() {

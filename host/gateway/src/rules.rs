@@ -82,6 +82,9 @@ impl Topics {
 
     fn select(&self, topic: &str, mut properties: Properties) -> Result<Selection, Refusal> {
         self.patterns.cover(topic, &mut properties).map_err(Refusal::retriable)?;
+        self.missing
+            .iter()
+            .for_each(|name| verbatim_modules::forwarded::skip_if_watched(name, &mut properties));
         let selection = Selection::new(properties).map_err(Refusal::retriable)?;
         if let Some(name) = selection.names().find(|name| self.missing.contains(*name)) {
             return Err(Refusal::retriable(format!(

@@ -24,8 +24,8 @@ use verbatim_switch::{Entry, Settings};
 
 use crate::brokers::Slots;
 
-/// The latest format.
-pub(crate) const FORMAT: u32 = 2;
+/// The level that this release reports. Level 3 has the records of format 2, and knows the key with the mode of a module.
+pub(crate) const LEVEL: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
@@ -42,7 +42,7 @@ pub(crate) struct Report {
     pub(crate) address: String,
     /// The deployed modules that it does not have in service.
     pub(crate) missing: BTreeMap<String, Missing>,
-    /// The latest format that it knows; 0 for format 1.
+    /// Its [`LEVEL`]; 0 for format 1.
     #[serde(default)]
     pub(crate) format: u32,
 }
@@ -149,7 +149,7 @@ impl Table {
     pub(crate) fn changing_patterns(&self, entries: &[Entry]) -> Vec<Entry> {
         match self.modules.patterns.with(entries).is_empty() {
             true => [entries, &[("format".to_owned(), None)]].concat(),
-            false => [&[("format".to_owned(), Some(FORMAT.to_string().into()))], entries].concat(),
+            false => [&[("format".to_owned(), Some("2".into()))], entries].concat(),
         }
     }
 

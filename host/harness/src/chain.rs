@@ -52,6 +52,10 @@ impl Judge<Memory> for Chain {
         self.rule.as_ref()?.awaited()
     }
 
+    fn take_findings(&mut self) -> verbatim_engine::watch::Findings {
+        self.rule.as_mut().unwrap_or(&mut self.admission).take_findings()
+    }
+
     fn memory_bytes(&self) -> usize {
         self.rule.as_ref().unwrap_or(&self.admission).memory_bytes()
     }

@@ -98,8 +98,18 @@ impl Subject {
     /// Creates a judge for the records of a real topic, for which a rule may ask its schema registry.
     #[doc(hidden)]
     pub fn judge_of(&self, topic: Option<&str>) -> Result<Box<dyn Judge<Memory>>, Failure> {
+        self.behind(Box::new(Native::new(ExactMirroring)), topic)
+    }
+
+    /// Works like [`Self::judge_of`], but a rule follows these modules.
+    #[doc(hidden)]
+    pub fn behind(
+        &self,
+        earlier: Box<dyn Judge<Memory>>,
+        topic: Option<&str>,
+    ) -> Result<Box<dyn Judge<Memory>>, Failure> {
         let (admission, rule) = match (self.make)()? {
-            judge if self.is_rule => (Box::new(Native::new(ExactMirroring)) as _, Some(judge)),
+            judge if self.is_rule => (earlier, Some(judge)),
             judge if self.keys.is_empty() => return Ok(judge),
             judge => (judge, None),
         };

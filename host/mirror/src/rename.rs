@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use regex::{Captures, Regex};
 use verbatim_client::cluster::Partition;
 use verbatim_protocol::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
+use verbatim_protocol::pattern::anchored;
 
 /// Maximum number of topics that a message about a name conflict lists.
 const LISTED_MAX: usize = 5;
@@ -70,7 +71,7 @@ impl Renames {
             return Err(RenameError::Shape);
         }
         // Compile the original expression first, so that errors show the user's text.
-        let compiled = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
+        let compiled = Regex::new(pattern).and_then(|_| anchored(pattern));
         let pattern = compiled.map_err(|error| {
             let why = error.to_string();
             let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");

@@ -4,24 +4,14 @@ mod patterns;
 
 use std::collections::BTreeSet;
 
+pub(crate) use patterns::Patterns;
 use regex::Regex;
 use verbatim_client::cluster::{Cluster, ClusterError};
 use verbatim_protocol::names::is_scratch_topic;
+pub(crate) use verbatim_protocol::pattern::as_written;
+use verbatim_protocol::pattern::{INTERNAL, anchored};
 
 use crate::inventory::{Inventory, Item, Kind, State};
-pub(crate) use patterns::{Patterns, as_written};
-
-/// The topics of brokers that they do not always mark as internal.
-const INTERNAL: [&str; 8] = [
-    "__cluster_metadata",
-    "__consumer_offsets",
-    "__remote_log_metadata",
-    "__share_group_state",
-    "__transaction_state",
-    verbatim_protocol::names::HOSTS_TOPIC,
-    verbatim_protocol::names::GATEWAYS_TOPIC,
-    crate::direct::STATE_TOPIC,
-];
 
 /// The reason why `audit.events` does not select `audit-events`.
 const LOOKALIKE: &str =
@@ -178,8 +168,7 @@ impl Selection {
 /// the pattern in the sentence.
 pub(crate) fn unmatched(kind: Kind, patterns: &[String], hidden: &[Item], text: &str) -> Vec<Item> {
     let is_hidden = |pattern: &str| {
-        Regex::new(&format!("^(?:{pattern})$"))
-            .is_ok_and(|regex| hidden.iter().any(|item| regex.is_match(&item.name)))
+        anchored(pattern).is_ok_and(|regex| hidden.iter().any(|item| regex.is_match(&item.name)))
     };
     let patterns = patterns.iter().filter(|pattern| !is_hidden(pattern));
     let item = |pattern: &String| {

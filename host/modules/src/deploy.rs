@@ -1,11 +1,13 @@
 //! Adds a module to a running host or replaces it, applies it to topics, and removes it.
 
 mod future;
+mod mode;
 mod selection;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
+use selection::Selection;
 use serde::Serialize;
 use verbatim_broker::patterns::{Expression, Scope};
 use verbatim_broker::properties::DEFAULT_MODULE;
@@ -14,13 +16,15 @@ use verbatim_engine::{Bound, Misconfigured, Module};
 use verbatim_harness::{Shipped, Subject};
 use verbatim_protocol::names::{first_of, is_topic_name};
 
+pub use self::mode::ModeChange;
 use super::service::{Origin, distribute, is_distributed};
 use super::status::Served;
 use super::swap::{suits_its_topics, test, try_lock};
 use super::{Judged, Modules, Requester, Swap, SwapError, Topics};
-use crate::site::Site;
+use crate::keys::is_watched;
+use crate::site::{PATTERNS, Site, WATCHING};
 use crate::store::described;
-use selection::Selection;
+use crate::swap::can_be_loaded_by_all;
 
 /// The maximum length of a name in bytes.
 const NAME_LEN_MAX: usize = 128;
@@ -42,6 +46,11 @@ pub struct Deployment<'a> {
     pub future: Scope,
     /// Keys of the module to set on these topics.
     pub keys: Vec<(String, String)>,
+    /// Paths to mask on these topics in addition, each with its replacement, `auto` or `off`.
+    #[doc(hidden)]
+    pub masks: Vec<(String, String)>,
+    /// Lets the module only watch these topics: its verdicts are counted, and have no effect.
+    pub watch: bool,
     /// Lets a new version judge live requests for this period first.
     pub shadow: Option<Bound>,
     /// Only performs the checks.
@@ -60,6 +69,8 @@ impl<'a> Deployment<'a> {
             topics: Vec::new(),
             future: Scope::default(),
             keys: Vec::new(),
+            masks: Vec::new(),
+            watch: false,
             shadow: None,
             dry_run: false,
             force: false,
@@ -144,14 +155,21 @@ impl Modules {
         let _deploying = try_lock(&self.deploying, name)?;
         let mut selection = Selection::adding(name, &module, self, deployment, topics)?;
         if let Some(site) = topics.site().filter(|_| selection.changes_patterns()) {
-            site.check_releases(deployment.dry_run, requester).map_err(DeployError::Patterns)?;
+            site.check_releases(PATTERNS, deployment.dry_run, requester).map_err(DeployError::Patterns)?;
         }
+        let (own, checked) = (module.inspect().description.name.as_str(), selection.checked());
+        let watched =
+            Vec::from_iter(checked.iter().filter(|(_, keys)| is_watched(keys, own)).map(|(topic, _)| topic));
+        if let Some(site) = topics.site().filter(|_| !watched.is_empty()) {
+            site.check_releases(WATCHING, deployment.dry_run, requester).map_err(DeployError::Invalid)?;
+        }
+        selection.warn_of_endings((name, own), |_| true, requester);
         let cluster = topics.host().filter(|host| host.is_in_cluster()).map(ModuleUsage::of_cluster);
         let on_all_hosts = topics.site().is_some_and(Site::is_in_cluster);
         let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
         let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
         let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
-        self.try_on(&selection.checked(), &swap, &module, context)?;
+        self.try_on(&checked, &swap, &module, context)?;
         let is_other = self.get(name).is_some_and(|named| named.slot.current().digest() != module.digest());
         let found = if is_other {
             if shadow.is_some() && selection.changes_configs() {
@@ -160,7 +178,7 @@ impl Modules {
             self.replace(&swap, OnceCell::from(module.clone()), on_all_hosts, context)?.shadow
         } else if shadow.is_some() {
             return Err(DeployError::Invalid(format!(
-                "a shadow period needs another version in service to compare with: use `verbatim module test --topic`, name=`{name}`"
+                "a shadow period needs another version in service to compare with: deploy it with --watch instead, name=`{name}`"
             )));
         } else {
             self.get(name).map_or_else(|| check_name(name), |_| Ok(()))?;
@@ -188,6 +206,13 @@ impl Modules {
                 Judged::by(name, context.0)
             )
         };
+        let text = match watched.len() {
+            0 => text,
+            count => format!(
+                "{text}; it only watches {}: see `verbatim module status`, and then run `verbatim module enforce {name}`",
+                first_of(&watched, count)
+            ),
+        };
         Ok(Deployed { shadow: found, ..self.result(name, &deployment.topics, text) })
     }
 
@@ -200,6 +225,7 @@ impl Modules {
         (topics, requester): (&dyn Topics, &dyn Requester),
     ) -> Result<(), SwapError> {
         let (name, is_new) = (swap.name, self.get(swap.name).is_none());
+        can_be_loaded_by_all(module, swap, (topics, requester))?;
         // A module that this host was started with has not been tested.
         if is_new || on_all_hosts && !is_distributed(name, topics) {
             suits_its_topics(name, module, swap.force, (topics, requester))?;

@@ -14,17 +14,20 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use bytes::Bytes;
-use verbatim_broker::TopicKeys;
+use calls::Piece;
 use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_broker::{Judges as _, TopicKeys};
 use verbatim_client::BoxFuture;
 use verbatim_engine::registry::Awaited;
-use verbatim_engine::{Call, Denied, Failure, Judge as _, Judged, Plan, Poison, PoisonKey, SlotJudge};
+use verbatim_engine::{
+    Call, Denied, Failure, Judge as _, Judged, Plan, Poison, PoisonKey, SlotJudge, refusal_code,
+};
 use verbatim_mirror::direct::{Admission, Refusal, Remote};
+use verbatim_protocol::ErrorCode;
 use verbatim_protocol::clock::now_ms;
 
 use super::{Modules, Topics};
 use crate::remote::{Pool, RemoteLog, Rules, lock, printable};
-use calls::Piece;
 
 /// The size up to which the default module judges headers on the caller's thread. Changing threads would cost more.
 const INLINE_BYTES_MAX: usize = 128 << 10;
@@ -127,7 +130,7 @@ impl Inner {
             .collect::<Result<Vec<_>, _>>()
             .map_err(Refusal::Final)?;
         let judged = piece.judge(rules, remote, |call| {
-            let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition));
+            let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition, &Arc::default()));
             let mut accepted = self.accepted(rules, &judge, judged)?;
             for rule in &mut reviewers {
                 let (call, partition, plan) = accepted;
@@ -165,7 +168,11 @@ impl Inner {
         let failure = match denied {
             Denied::Refused(refusal) => {
                 let (offset, text) = (offset(refusal.batch), printable(&refusal.text));
-                return Refusal::Final(format!("{module} refuses the batch at offset {offset}: {text}"));
+                let text = format!("{module} refuses the batch at offset {offset}: {text}");
+                // The rule has a problem, and not the record.
+                let may_pass = self.modules.is_rule(name)
+                    && refusal_code(refusal.reason).number == ErrorCode::KafkaStorageError.number();
+                return if may_pass { Refusal::Temporary(text) } else { Refusal::Final(text) };
             }
             Denied::Failed(failure) => failure,
         };

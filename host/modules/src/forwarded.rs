@@ -2,20 +2,27 @@
 //!
 //! A module sees an empty partition of a normal topic. Sequence numbers, transactions and the topic's own limits are left to the broker.
 
+mod pace;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use verbatim_batch::{HEADER_LEN, Header, crc_matches, reseal};
 use verbatim_broker::TopicKeys;
+use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_client::cluster::Partition;
 use verbatim_engine::contract::{Framing, Position, Request};
 use verbatim_engine::registry::Awaited;
 use verbatim_engine::{
-    Call, Denied, Failure, Judge as _, Judged, Placed, RefusedRecord, SlotJudge, refusal_code,
+    Call, Denied, Failure, Judge as _, Judged, Native, Placed, RefusedRecord, SlotJudge, fuse, refusal_code,
 };
+use verbatim_policy::ExactMirroring;
 use verbatim_protocol::ErrorCode;
 
 use crate::Modules;
+use crate::forwarded::pace::Pace;
+use crate::keys::{deselect, is_watched};
 use crate::remote::{Pool, RemoteLog, Rules, printable};
 use crate::site::Properties;
 
@@ -26,13 +33,13 @@ const ATTEMPTS: usize = 3;
 
 /// The modules that a topic selects, with their keys.
 #[derive(Clone, Debug)]
-pub struct Selection(Arc<Rules>);
+pub struct Selection(Arc<Rules>, Arc<Pace>);
 
 impl Selection {
     pub fn new(properties: Properties) -> Result<Self, String> {
         let mut rules = Rules::new(&Arc::new(properties))?;
         (rules.is_exact, rules.may_rewrite) = (false, true);
-        Ok(Self(Arc::new(rules)))
+        Ok(Self(Arc::new(rules), Arc::default()))
     }
 
     pub fn names(&self) -> impl Iterator<Item = &String> {
@@ -41,6 +48,13 @@ impl Selection {
 
     pub fn keys(&self, topic: &str, modules: &Modules, (name, described): (&str, &str)) -> Option<TopicKeys> {
         self.0.topic_keys(topic, modules, (name, described))
+    }
+}
+
+/// Lets a topic go on without a module that is not in service, if it only watches.
+pub fn skip_if_watched(name: &str, properties: &mut Properties) {
+    if is_watched(properties, name) {
+        deselect(name, &BTreeMap::new(), properties);
     }
 }
 
@@ -54,6 +68,7 @@ pub fn topic_id(name: &str) -> (u64, u64) {
 pub struct Write {
     pub selection: Selection,
     pub partition: Partition,
+    pub client: Arc<str>,
     pub records: Bytes,
     pub acks: i16,
     pub api_version: i16,
@@ -72,6 +87,9 @@ pub struct Refusal {
     /// The schema with which the batch can be judged again.
     pub awaited: Option<Box<Awaited>>,
 }
+
+/// The batch to forward instead of the received one, if a module has changed it.
+pub type Verdict = Result<Option<Changed>, Refusal>;
 
 /// A batch that modules have changed.
 pub struct Changed {
@@ -111,13 +129,31 @@ impl Admission {
         self.pool.run(move || work(&admission)).await
     }
 
-    /// Returns the batch to forward instead of the received one, if a module has changed it. Blocks the thread.
-    pub fn judge(&self, write: &Write) -> Result<Option<Changed>, Refusal> {
+    /// Judges a batch on the caller's thread, unless that would keep it from its other clients.
+    pub fn judge_briefly(&self, write: &Write) -> Option<Verdict> {
+        write.selection.1.briefly(&write.records, || self.judge(write))
+    }
+
+    /// Judges a batch. Blocks the thread.
+    pub fn judge(&self, write: &Write) -> Verdict {
+        let Selection(rules, pace) = &write.selection;
+        let is_native = rules.module == DEFAULT_MODULE
+            && self.modules.get(DEFAULT_MODULE).is_some_and(|named| {
+                let stamp = named.slot.current().stamp();
+                named.own_digest() == Some(stamp.digest)
+                    && rules.is_supported_by(DEFAULT_MODULE, Some(stamp))
+                    && named.in_progress.candidate().is_none()
+            });
+        pace.measure(|| self.judge_from(usize::from(is_native), write))
+    }
+
+    /// Asks the modules from this place on. The bundled admission module before them runs as native code, which is cheaper.
+    fn judge_from(&self, first: usize, write: &Write) -> Verdict {
         let take = |name: &String| {
             let missing = || Refusal::retriable(format!("the gateway has not loaded the module {name}"));
             self.pool.take(&self.modules, name).ok_or_else(missing)
         };
-        let mut judges = write.selection.names().map(take).collect::<Result<Vec<_>, _>>()?;
+        let mut judges = write.selection.names().skip(first).map(take).collect::<Result<Vec<_>, _>>()?;
         let judged = self.ask(&mut judges, write, ATTEMPTS);
         self.pool.give(judges);
         judged
@@ -131,10 +167,17 @@ impl Admission {
     ) -> Result<Option<Changed>, Refusal> {
         let rules = &write.selection.0;
         let (mut call, mut partition, mut plan) =
-            (call(write), RemoteLog::new(rules, &write.partition), None);
+            (call(write), RemoteLog::new(rules, &write.partition, &write.client), None);
+        let native = rules.names().count() - judges.len();
+        if native > 0 {
+            let judged = Native::new(ExactMirroring).judge(call, partition);
+            // The module itself words and counts a refusal.
+            let Ok(accepted) = judged.verdict else { return self.judge_from(0, write) };
+            (call, partition, plan) = (judged.call, judged.partition, Some(accepted));
+        }
         let (sent, mut dropping) = (Header::read(&write.records).map(|header| header.record_count), None);
         let (mut len, mut enlarging) = (write.records.len(), Vec::new());
-        for (judge, name) in judges.iter_mut().zip(write.selection.names()) {
+        for (judge, name) in judges.iter_mut().zip(rules.names().skip(native)) {
             let judged = match plan {
                 None => judge.judge(call, partition),
                 Some(plan) => judge.review(Judged { call, partition, verdict: Ok(plan) }),
@@ -144,7 +187,9 @@ impl Admission {
             (call, partition, plan) = match judged.verdict {
                 Ok(plan) => (judged.call, judged.partition, Some(plan)),
                 // A retry by the producer could be overtaken by its later batches.
-                Err(Denied::Failed(_)) if attempts > 1 => return self.ask(judges, write, attempts - 1),
+                Err(Denied::Failed(_)) if attempts > 1 && !fuse::is_blown() => {
+                    return self.ask(judges, write, attempts - 1);
+                }
                 Err(denied) => return Err(Refusal { module: Some(name.clone()), ..refusal(judge, &denied) }),
             };
             let placed = plan.as_ref().and_then(|plan| plan.appends().first());

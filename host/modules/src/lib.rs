@@ -27,8 +27,10 @@ mod former;
 pub mod forwarded;
 mod in_progress;
 mod judges;
+mod keys;
 mod metrics;
 mod problems;
+mod protections;
 mod registries;
 mod remote;
 mod rollback;
@@ -42,9 +44,12 @@ mod swap;
 mod swap_error;
 mod topics;
 mod trial;
+mod watched;
 
 pub use config::ModulesConfig;
 pub use declaration::declare_rewrites;
+#[doc(hidden)]
+pub use deploy::ModeChange;
 pub use deploy::{DeployError, Deployed, Deployment};
 pub use direct::DirectAdmission;
 pub use file::read;

@@ -62,9 +62,17 @@ const SWAPS: Family = Family {
     help: "Number of swaps by outcome: swapped, refused, abandoned, rolled-back, rolled-back-by-itself.",
 };
 
+const WATCHED: Family = Family {
+    name: "verbatim_watched_records_total",
+    kind: Kind::Counter,
+    labels: &["module", "topic", "client", "verdict", "reason"],
+    help: "Number of records by what a watched module would have done: accept, change, drop, refuse, fail; skip if it has not judged them.",
+};
+
 /// All families, which must be documented in docs/reference/metrics.md.
 #[cfg(test)]
-const FAMILIES: &[&Family] = &[&SERVES, &CALLS, &BATCHES, &REFUSALS, &FAILURES, &DURATION, &MEMORY, &SWAPS];
+const FAMILIES: &[&Family] =
+    &[&SERVES, &CALLS, &BATCHES, &REFUSALS, &FAILURES, &DURATION, &MEMORY, &SWAPS, &WATCHED];
 
 /// Reads a number of a generation.
 type Number = fn(&Counts) -> u64;
@@ -117,6 +125,14 @@ impl MetricsSource for Modules {
         }
         totals(out, &shown)?;
         by_kind(out, &shown)?;
+        out.family(&WATCHED, |series| {
+            all.iter().try_for_each(|(name, named)| {
+                let rows = named.slot.current().ledger().rows.clone();
+                rows.iter().try_for_each(|(row, (_, records))| {
+                    series.number(&[name, &row.topic, &row.client, row.outcome.name(), &row.reason], *records)
+                })
+            })
+        })?;
         out.family(&SWAPS, |series| {
             all.iter().try_for_each(|(name, named)| {
                 let mut outcomes = Outcome::ALL.iter().zip(&named.outcomes.0);

@@ -1,11 +1,12 @@
 //! Fetches the schemas that rules ask for, on a thread of its own.
 //!
-//! - `api` has the requests of Confluent's API, and `cache` what they have returned.
+//! - `api` has the requests of Confluent's API, and `cache` and `lists` what they have returned.
 //! - `registry` decides when to ask, so that producers of wrong ids neither flood the registry nor delay others.
 //! - `saved` keeps schemas through a restart during an outage of the registry.
 
 mod api;
 mod cache;
+mod lists;
 mod login;
 mod registry;
 mod saved;
@@ -90,7 +91,7 @@ impl contract::Registries for Registries {
         let registry = Arc::clone(lock(&self.all).get(&question.registry)?);
         let (answer, is_due) = registry.cached(question)?;
         if is_due && let Ok(runtime) = self.runtime() {
-            runtime.spawn(registry.refresh(question.id));
+            runtime.spawn(registry.refresh(question.clone()));
         }
         Some(answer)
     }

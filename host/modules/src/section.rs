@@ -5,9 +5,11 @@ use verbatim_monitor::{Listed, Problem, Section, quoted};
 use verbatim_protocol::clock::now_ms;
 
 use super::{Entry, Modules, Outcome, Status};
+use crate::watched;
 
 /// The maximum number of listed events for each module.
 const EVENTS_MAX: usize = 10;
+const ROWS_MAX: usize = 200;
 /// The time for which an automatic rollback counts as a problem.
 const ROLLED_BACK_MS: i64 = 24 * 3_600 * 1_000;
 
@@ -17,6 +19,7 @@ struct Shown {
     status: Status,
     /// The latest events, newest first.
     history: Listed<Entry>,
+    watched: Listed<serde_json::Value>,
 }
 
 pub(super) fn section(modules: &Modules) -> Section {
@@ -26,8 +29,11 @@ pub(super) fn section(modules: &Modules) -> Section {
         let history = modules.store.history(&status.name);
         problems.extend(rolled_back(&status.name, &data, &history));
         let history = Listed::new(history.into_iter().rev(), EVENTS_MAX);
+        let Some(generation) = modules.get(&status.name).map(|named| named.slot.current()) else { continue };
+        problems.extend(watched::problems(&status.name, &generation));
+        let watched = Listed::new(watched::rows(&generation, |_| true), ROWS_MAX);
         // A structure of strings and numbers can always be converted.
-        shown.extend(serde_json::to_value(Shown { status, history }));
+        shown.extend(serde_json::to_value(Shown { status, history, watched }));
     }
     Section { name: "modules", content: shown.into(), problems }
 }

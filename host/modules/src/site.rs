@@ -15,6 +15,12 @@ pub type Properties = BTreeMap<String, String>;
 /// Changes the configs of a topic. It is applied again when the change is made, because others may have changed them meanwhile.
 pub type Edit = Arc<dyn Fn(&mut Properties) -> Result<(), String> + Send + Sync>;
 
+/// The level from which on hosts and gateways can do something, and its words for messages.
+pub type Ability = (u8, &'static str);
+pub(crate) const PATTERNS: Ability = (2, "cover future topics");
+pub(crate) const WATCHING: Ability = (3, "watch a module");
+pub(crate) const REGISTRY_1_1: Ability = (3, "run rules for version 1.1 of the registry's interface");
+
 /// Each method works like the one of [`ModuleUsage`], and may block the thread.
 pub trait Site {
     fn properties(&self) -> BTreeMap<String, Properties>;
@@ -46,8 +52,8 @@ pub trait Site {
         Patterns::default()
     }
 
-    /// Checks that all hosts or gateways would apply a pattern.
-    fn check_releases(&self, _dry_run: bool, _: &dyn Requester) -> Result<(), String> {
+    /// Checks that all hosts or gateways have an ability.
+    fn check_releases(&self, _: Ability, _dry_run: bool, _: &dyn Requester) -> Result<(), String> {
         Ok(())
     }
 
@@ -90,8 +96,8 @@ impl Site for ModuleUsage {
         Self::patterns(self)
     }
 
-    fn check_releases(&self, _: bool, _: &dyn Requester) -> Result<(), String> {
-        Self::check_releases(self)
+    fn check_releases(&self, needed: Ability, _: bool, _: &dyn Requester) -> Result<(), String> {
+        Self::check_releases(self, needed)
     }
 
     fn keep_patterns(&self, entries: &[Entry]) -> Result<(), String> {

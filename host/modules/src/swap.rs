@@ -22,7 +22,9 @@ use super::status::Served;
 use super::store::{Change, Entry, cut};
 use super::topics::{self, Judged, Topics};
 use super::{Modules, Named};
+use crate::site::REGISTRY_1_1;
 use crate::store::described;
+use crate::swap_error::TRIAL;
 use crate::trial::Trial;
 
 mod findings;
@@ -154,6 +156,7 @@ impl Modules {
         let module = loaded.get().cloned().map_or_else(|| Module::load(&self.engine, swap.module), Ok)?;
         let module = loaded.get_or_init(|| module).clone();
         topics::can_replace(&module, current.module())?;
+        can_be_loaded_by_all(&module, swap, (topics, requester))?;
         let version = &module.inspect().contract_version;
         requester.report(format!("{} uses contract {version}", described(&module)));
         suits(&module)?;
@@ -221,6 +224,7 @@ impl Modules {
             serving,
             bytes: swap.module,
             names: self.names(),
+            others: self.iter().map(|(name, generation)| (name, generation.module().clone())).collect(),
             topics,
             requester,
         };
@@ -314,6 +318,21 @@ impl Step<'_> {
         }
         if self.requester.is_disconnected() { Err(SwapError::Disconnected { name: name() }) } else { Ok(()) }
     }
+}
+
+/// Checks that no host or gateway lacks a function that the module may import.
+pub(super) fn can_be_loaded_by_all(
+    module: &Module,
+    swap: &Swap<'_>,
+    (topics, requester): (&dyn Topics, &dyn Requester),
+) -> Result<(), SwapError> {
+    let is_new =
+        module.inspect().imports.iter().any(|name| name.starts_with("verbatim:registry/schemas@1.1."));
+    let checked = topics
+        .site()
+        .filter(|_| is_new)
+        .map_or(Ok(()), |site| site.check_releases(REGISTRY_1_1, swap.dry_run, requester));
+    unless_forced(checked.map_err(|failed| SwapError::Suite { suite: TRIAL, failed }), swap, requester)
 }
 
 /// Turns a failed check into a warning if the swap is forced.

@@ -2,13 +2,16 @@
 //!
 //! Most rules do not declare that they change records, so they are tried: on made-up records, and on the topic's latest ones.
 
-use std::collections::BTreeMap;
+mod effects;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use verbatim_batch::{Batch, Records, TimestampType, frames};
 use verbatim_broker::module_keys;
 use verbatim_broker::properties::{EXACT, REWRITE, selects};
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
+use verbatim_engine::watch::mode_key;
 use verbatim_engine::{ENLARGED_REMEDY, Judge, LoadError, Memory, Module};
 use verbatim_harness::{Fate, Sample, Subject};
 use verbatim_protocol::names::first_of;
@@ -16,9 +19,11 @@ use verbatim_protocol::names::first_of;
 use crate::declaration::declares_rewrites;
 use crate::forwarded::DROPS;
 use crate::in_progress::Requester;
+use crate::keys::{REGISTRY, is_watched, masked_paths};
 use crate::site::{Properties, Site};
 use crate::swap_error::{SwapError, TRIAL};
 use crate::topics::Topics;
+use crate::trial::effects::Effects;
 
 /// The maximum number of partitions of a topic whose records are tried, and of records of each.
 const PARTITIONS_MAX: usize = 5;
@@ -35,6 +40,7 @@ const VALUES: [Option<&str>; 4] = [
 ];
 
 /// The trial of a module.
+#[derive(Clone)]
 pub(crate) struct Trial<'a> {
     /// The name that topics select the module by.
     pub(crate) name: &'a str,
@@ -44,15 +50,48 @@ pub(crate) struct Trial<'a> {
     pub(crate) bytes: &'a [u8],
     /// The names of the loaded modules, each with the name in its description.
     pub(crate) names: BTreeMap<String, String>,
+    /// The modules in service, by the names that topics select them by.
+    pub(crate) others: BTreeMap<&'a str, Module>,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) requester: &'a dyn Requester,
+}
+
+/// Passes the warnings about a module that only watches on as notes.
+struct IfEnforced<'a>(&'a dyn Requester);
+
+impl Requester for IfEnforced<'_> {
+    fn report(&self, step: String) {
+        let text = step.trim_start_matches("warning: ").trim_start_matches("note: ");
+        self.0.report(format!("note: once it is enforced, {text}"));
+    }
+
+    fn is_disconnected(&self) -> bool {
+        self.0.is_disconnected()
+    }
 }
 
 impl Trial<'_> {
     /// Checks that the module can work on topics with these configs.
     pub(crate) fn run(&self, configs: &BTreeMap<String, Properties>) -> Result<(), SwapError> {
+        let described = &self.module.inspect().description.name;
+        let sets = BTreeSet::from_iter(
+            configs.values().map(|properties| module_keys(properties, &self.names, described)),
+        );
+        sets.iter().try_for_each(|keys| self.check_registry(keys))?;
+        let (mut watched, enforced): (BTreeMap<_, _>, _) =
+            configs.clone().into_iter().partition(|(_, properties)| is_watched(properties, described));
+        watched.values_mut().for_each(|properties| drop(properties.remove(&mode_key(described))));
+        let requester = &IfEnforced(self.requester);
+        match (Trial { requester, ..self.clone() }).run_enforced(&watched) {
+            Err(SwapError::Suite { failed, .. }) => requester.report(failed),
+            other => other?,
+        }
+        self.run_enforced(&enforced)
+    }
+
+    fn run_enforced(&self, configs: &BTreeMap<String, Properties>) -> Result<(), SwapError> {
         let description = &self.module.inspect().description;
-        if !self.module.is_rule() && !description.rewrites {
+        if configs.is_empty() || !self.module.is_rule() && !description.rewrites {
             return Ok(());
         }
         let forwards = self.topics.site().is_some_and(Site::forwards);
@@ -61,24 +100,27 @@ impl Trial<'_> {
             let may_rewrite =
                 forwards || properties.get(REWRITE).is_some_and(|value| value.trim() == "allow");
             let keys = module_keys(properties, &self.names, &description.name);
-            by_keys.entry(keys).or_default().push((topic, may_rewrite));
+            by_keys.entry(keys).or_default().push((topic, properties, may_rewrite));
         }
         let (current, mut unchangeable, mut doubted) = (self.topics.configs(), Vec::new(), Vec::new());
         let (is_declared, mut enlarges) = (declares_rewrites(self.bytes), false);
         for (keys, topics) in by_keys {
             // Without keys, a module such as `redact` changes nothing.
-            let is_declared = is_declared || description.rewrites && !keys.is_empty();
-            self.check_registry(&keys)?;
+            let is_declared = is_declared
+                || description.rewrites && !keys.is_empty()
+                || !masked_paths(&keys.iter().cloned().collect(), REGISTRY).is_empty();
+
             let subject = Subject::module(self.module).with_keys(keys);
             let mut judge = subject.judge().map_err(LoadError::Failed)?;
             let of_made_up = fates(made_up(), judge.as_mut());
             let changes = is_declared || of_made_up.iter().any(is_change);
-            for (topic, may_rewrite) in topics {
+            for (topic, properties, may_rewrite) in topics {
                 if self.module.has_registry() {
                     judge = subject.judge_of(Some(topic)).map_err(LoadError::Failed)?;
                 }
                 let rewritten_with = current.get(topic).filter(|now| may_rewrite && selects(now, self.name));
-                let fates = fates(self.stored(topic, rewritten_with).into_iter(), judge.as_mut());
+                let recent = self.stored(topic, rewritten_with);
+                let fates = fates(recent.iter().cloned(), judge.as_mut());
                 enlarges |=
                     may_rewrite && (changes || fates.iter().any(is_change)) && is_normal(configs.get(topic));
                 // Guesses must not refuse what 329cb8dd deployed. That release had neither gateways nor patterns.
@@ -90,6 +132,15 @@ impl Trial<'_> {
                 } else {
                     doubted.extend((!may_rewrite && changes).then_some(topic));
                     self.conclude_on(topic, &fates, &of_made_up, is_strict)?;
+                    if let Some(before) = current.get(topic) {
+                        let effects =
+                            Effects { trial: self, topic, before, after: properties, recent: &recent };
+                        effects
+                            .describe(&fates, judge.as_mut())
+                            .map_err(LoadError::Failed)?
+                            .into_iter()
+                            .for_each(|line| self.requester.report(line));
+                    }
                 }
             }
         }
@@ -161,7 +212,7 @@ impl Trial<'_> {
         let mut stored: Vec<Sample> = batches.iter().flatten().flat_map(samples).collect();
         if let Some((serving, properties)) = self.serving.zip(rewritten_with).filter(|_| !stored.is_empty()) {
             let keys = module_keys(properties, &self.names, &serving.inspect().description.name);
-            if let Ok(mut judge) = Subject::module(serving).with_keys(keys).judge() {
+            if let Ok(mut judge) = Subject::module(serving).with_keys(keys).judge_of(Some(topic)) {
                 stored.retain(|sample| {
                     !matches!(sample.fate(judge.as_mut()), Fate::Failed(_) | Fate::Refused(_))
                 });

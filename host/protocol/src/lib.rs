@@ -19,6 +19,8 @@ pub mod frame;
 pub mod in_cluster;
 pub mod names;
 pub mod outgoing;
+#[doc(hidden)]
+pub mod pattern;
 pub mod promotion;
 pub mod request;
 pub mod response;

@@ -1,15 +1,17 @@
 //! A refused batch is never stored, and nothing else is held up by it.
 
-use super::scene::{INVALID_RECORD, PATIENCE, Scene, produce_lines, shows};
-use super::wire::{Wire, codes, produce};
-use crate::rules::{fails, write};
-use anyhow::ensure;
 use std::fs;
+
+use anyhow::ensure;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_tests::client::{Response, Write};
 use verbatim_tests::exact::batch;
 use verbatim_tests::wait_for;
+
+use super::scene::{INVALID_RECORD, PATIENCE, Scene, produce_lines, shows};
+use super::wire::{Wire, codes, produce};
+use crate::rules::{fails, watching, write};
 
 const VALID: &str = r#"{"id":1}"#;
 const INVALID: &str = "{}";
@@ -170,9 +172,22 @@ pub(super) fn a_failing_rule_lets_nothing_pass(scene: &Scene) -> anyhow::Result<
     }
     scene.has(("failing", 0), &["a"; 6])?;
     scene.has(("failing", 1), &[])?;
+    scene.module("watch check")?.success()?;
+    ensure!(
+        write(&client, "failing", &["loop"])?.error_code == 0,
+        "a watched rule that hangs has refused a batch"
+    );
+    scene.module("enforce check --force")?.success()?;
     scene.module("rollback check")?.success()?;
     ensure!(write(&client, "failing", &["trap", "loop"])?.error_code == 0);
     Ok(())
+}
+
+pub(super) fn a_watched_module_refuses_nothing(scene: &Scene) -> anyhow::Result<()> {
+    watching::TOPICS.iter().try_for_each(|topic| scene.create(topic, &[1]))?;
+    watching::watch_and_enforce(&|line| scene.module(line), &scene.client()?, &|path| {
+        Ok(scene.gateway.get(path)?.1)
+    })
 }
 
 fn is_refused(response: &Response, reason: &str) -> anyhow::Result<()> {

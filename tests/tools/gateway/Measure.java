@@ -93,7 +93,7 @@ public final class Measure {
     }
 
     private static ProducerRecord<byte[], byte[]> record(String topic, int number) {
-        return new ProducerRecord<>(topic, (topic.equals("avro") ? AVRO : ORDERS)[number % ORDERS.length]);
+        return new ProducerRecord<>(topic, (topic.startsWith("avro") ? AVRO : ORDERS)[number % ORDERS.length]);
     }
 
     private static void check(Exception error) {

@@ -1,6 +1,6 @@
 //! The calls into the host.
 
-use super::{Format, Missing, Schema};
+use super::{Format, Missing, Schema, Severity};
 use crate::component::bindings::with_registry::verbatim::registry::schemas;
 pub(super) use crate::component::bindings::with_registry::verbatim::registry::schemas::topic;
 
@@ -20,6 +20,24 @@ pub(super) fn get(id: u32) -> Result<Schema, Missing> {
 
 pub(super) fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
     schemas::has_subject(id, subject).map_err(missing)
+}
+
+pub(super) fn id_of_guid(guid: u128) -> Result<u32, Missing> {
+    let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();
+    schemas::id_of_guid(half(guid >> 64), half(guid)).map_err(missing)
+}
+
+pub(super) fn earlier_versions(id: u32, subject: &str) -> Result<alloc::vec::Vec<u32>, Missing> {
+    schemas::earlier_versions(id, subject).map_err(missing)
+}
+
+pub(super) fn report(severity: Severity, text: &str) {
+    let severity = match severity {
+        Severity::Note => schemas::Severity::Note,
+        Severity::Problem => schemas::Severity::Problem,
+        Severity::Blocking => schemas::Severity::Blocking,
+    };
+    schemas::report(severity, text);
 }
 
 fn missing(missing: schemas::Missing) -> Missing {

@@ -7,9 +7,10 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::hash::{BuildHasher as _, BuildHasherDefault};
 
-use super::{Missing, Schema};
+use super::{Missing, Schema, Severity};
 
 std::thread_local! {
+    static REPORTS: RefCell<Vec<(Severity, String)>> = const { RefCell::new(Vec::new()) };
     static TOPIC: RefCell<String> = const { RefCell::new(String::new()) };
     static VERSIONS: RefCell<Vec<(u32, String, Schema)>> = const { RefCell::new(Vec::new()) };
 }
@@ -36,4 +37,26 @@ pub(super) fn get(id: u32) -> Result<Schema, Missing> {
 
 pub(super) fn has_subject(id: u32, subject: &str) -> Result<bool, Missing> {
     get(id).map(|_| VERSIONS.with_borrow(|all| all.iter().any(|one| one.0 == id && one.1 == subject)))
+}
+
+pub(super) fn id_of_guid(guid: u128) -> Result<u32, Missing> {
+    u32::try_from(guid).ok().filter(|id| get(*id).is_ok()).ok_or(Missing::Unknown)
+}
+
+pub(super) fn earlier_versions(id: u32, subject: &str) -> Result<Vec<u32>, Missing> {
+    get(id)?;
+    Ok(VERSIONS.with_borrow(|all| {
+        let ids = all.iter().rev().filter(|one| one.1 == subject).map(|one| one.0);
+        ids.skip_while(|other| *other != id).skip(1).collect()
+    }))
+}
+
+pub(super) fn report(severity: Severity, text: &str) {
+    REPORTS.with_borrow_mut(|all| all.push((severity, text.into())));
+}
+
+/// Returns what the rule has reported in the native test on this thread, and forgets it.
+#[must_use]
+pub fn take_reports() -> Vec<(Severity, String)> {
+    REPORTS.take()
 }

@@ -35,6 +35,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use verbatim_contract::Request;
+use verbatim_engine::watch::{MODE_KEY, client_name};
 use verbatim_engine::{Incoming, RefusedRecord};
 use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
 use verbatim_protocol::Response;
@@ -210,7 +211,14 @@ fn prepare(
     let entries = tag.map_or_else(Vec::new, |tag| tag.entries);
     let id = PartitionId { topic: topic.id, index: u32::try_from(part.index).unwrap_or(0) };
     let (response, answered) = oneshot::channel();
-    submissions.push(topic, Submission { id, request, entries, batches, response, until: common.until });
+    let (address, client_id) = common.client;
+    let client = if topic.values.keys().any(|key| key.ends_with(MODE_KEY)) {
+        client_name(client_id, address)
+    } else {
+        String::new()
+    };
+    submissions
+        .push(topic, Submission { id, request, client, entries, batches, response, until: common.until });
     Ok(Waiting::Judged(answered))
 }
 

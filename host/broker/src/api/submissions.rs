@@ -52,7 +52,13 @@ impl Submissions {
 /// Queues a copy of a part.
 async fn attempt(host: &Host, part: &Submission) -> oneshot::Receiver<Outcome> {
     let (response, answered) = oneshot::channel();
-    let copy = Submission { entries: part.entries.clone(), batches: part.batches.clone(), response, ..*part };
+    let copy = Submission {
+        client: part.client.clone(),
+        entries: part.entries.clone(),
+        batches: part.batches.clone(),
+        response,
+        ..*part
+    };
     let _ = host.partitions.appender(part.id).produce(copy).await;
     answered
 }

@@ -21,15 +21,8 @@ use super::values::Values;
 
 /// The beginning of the keys of patterns in `__verbatim` and `__verbatim_gateway`.
 pub const PREFIX: &str = "pattern/";
-/// The topics of Kafka and of a schema registry, whose records no rule for applications expects.
-const INTERNAL: [&str; 6] = [
-    "__cluster_metadata",
-    "__consumer_offsets",
-    "__remote_log_metadata",
-    "__share_group_state",
-    "__transaction_state",
-    "_schemas",
-];
+/// The topic of a schema registry. Mirrors copy it, but no rule for applications expects its records.
+const SCHEMAS: &str = "_schemas";
 
 /// The key of a pattern and its JSON. `None` ends the pattern.
 pub type Entry = (String, Option<Bytes>);
@@ -115,7 +108,9 @@ pub fn reaches(expression: &Expression, topic: &str) -> bool {
 }
 
 pub fn is_internal(topic: &str) -> bool {
-    INTERNAL.contains(&topic) || topic.starts_with(HOSTS_TOPIC)
+    verbatim_protocol::pattern::INTERNAL.contains(&topic)
+        || topic == SCHEMAS
+        || topic.starts_with(HOSTS_TOPIC)
 }
 
 /// Lets a topic select a module. A rule is added after the others.

@@ -65,13 +65,14 @@ impl Cluster {
     }
 
     /// Checks that no host, running or not, is of a release that knows no patterns.
-    pub(crate) fn check_releases(&self) -> Result<(), String> {
+    pub(crate) fn check_releases(&self, (level, ability): (u8, &str)) -> Result<(), String> {
         let image = self.member.image();
-        let is_earlier = |node: &&i32| replicas::is_host(&image, **node) && !image.knows_patterns(**node);
+        let is_earlier =
+            |node: &&i32| replicas::is_host(&image, **node) && !image.has_host_level(**node, level);
         match Vec::from_iter(image.brokers.keys().filter(is_earlier)).as_slice() {
             [] => Ok(()),
             nodes => Err(format!(
-                "the hosts {nodes:?} run an earlier release, which cannot cover future topics: upgrade and start them first, or let them leave"
+                "the hosts {nodes:?} run an earlier release, which cannot {ability}: upgrade and start them first, or let them leave"
             )),
         }
     }

@@ -283,8 +283,15 @@ mod tests {
         };
         let id = PartitionId { topic: Uuid::nil(), index: 0 };
         let until = Instant::now();
-        let submission =
-            Submission { id, request, entries: Vec::new(), batches: Vec::new(), response, until };
+        let submission = Submission {
+            id,
+            request,
+            client: String::new(),
+            entries: Vec::new(),
+            batches: Vec::new(),
+            response,
+            until,
+        };
         appender.produce(submission).await.unwrap();
         answered
     }

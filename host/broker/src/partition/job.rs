@@ -16,6 +16,8 @@ use verbatim_protocol::tag::AnswerTag;
 pub(crate) struct Submission {
     pub(crate) id: PartitionId,
     pub(crate) request: Request,
+    /// Names the producer if the topic has a watched module.
+    pub(crate) client: String,
     pub(crate) entries: Vec<EpochEntry>,
     pub(crate) batches: Vec<Incoming>,
     pub(crate) response: oneshot::Sender<Outcome>,

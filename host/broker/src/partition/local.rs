@@ -39,6 +39,8 @@ struct Inner {
     reading: BTreeMap<u32, Result<Inflater, InflateError>>,
     /// The first read error during the current call.
     broken: Option<String>,
+    /// The producer of the current call.
+    client: String,
 }
 
 /// Identifies the module that has accepted the topic's module keys.
@@ -92,6 +94,7 @@ impl LocalPartition {
             segment_bytes_min,
             reading: BTreeMap::new(),
             broken: None,
+            client: String::new(),
         }))
     }
 
@@ -219,6 +222,10 @@ impl LocalPartition {
         self.0.reading.clear();
         self.0.broken.take()
     }
+
+    pub(crate) fn begin_call(&mut self, client: String) {
+        self.0.client = client;
+    }
 }
 
 impl Inner {
@@ -292,6 +299,10 @@ impl Partition for LocalPartition {
 
     fn keys(&mut self, module: &str) -> Vec<(String, String)> {
         keys_of(module, module_keys::of(&self.0.topic.values))
+    }
+
+    fn client(&mut self) -> String {
+        self.0.client.clone()
     }
 
     fn topic(&mut self) -> Option<String> {

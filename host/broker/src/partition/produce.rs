@@ -42,10 +42,11 @@ const ACKS_ALL: i16 = -1;
 impl Worker {
     /// Judges and applies a request. The response waits for the flush.
     pub(crate) fn produce(&mut self, submission: Submission, taken: Instant) -> Pending {
-        let Submission { id, request, entries, batches, response, until } = submission;
+        let Submission { id, request, client, entries, batches, response, until } = submission;
         let is_replicated = request.acks == ACKS_ALL;
         let outcome = match self.partitions.remove(&id) {
-            Some(partition) => {
+            Some(mut partition) => {
+                partition.begin_call(client);
                 let is_mirror = request.has_tag && partition.policy().exact;
                 let (outcome, partition) = self.judge(id, partition, request, entries, batches, taken);
                 match &outcome.result {

@@ -61,9 +61,9 @@ impl ModuleUsage {
 
     /// Checks that all hosts of the cluster would apply a pattern.
     #[doc(hidden)]
-    pub fn check_releases(&self) -> Result<(), String> {
+    pub fn check_releases(&self, needed: (u8, &str)) -> Result<(), String> {
         let cluster = self.host.upgrade().and_then(|topics| topics.cluster.clone());
-        cluster.map_or(Ok(()), |cluster| cluster.check_releases())
+        cluster.map_or(Ok(()), |cluster| cluster.check_releases(needed))
     }
 
     /// Changes the patterns of the host, or of all hosts of its cluster. Blocks the thread.

@@ -16,8 +16,11 @@ use super::super::values::address::Address;
 use super::super::{Usage, terminal};
 use super::{Operation, RESPONSE_LEN_MAX, Request, Response, SOCKET, socket};
 
+/// The beginning of a message about a danger.
+pub(crate) const WARNING: &str = "warning: ";
+
 /// Options that select the host to connect to.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct HostAddress {
     /// Data folder of the host, which contains its control socket [default: the data folder of `serve` in the
     /// configuration file]
@@ -32,7 +35,7 @@ pub(crate) struct HostAddress {
 }
 
 /// Options that select a host, a direct mirror or a gateway.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ModulesAddress {
     /// Port of a gateway on this machine, as in its --listen, instead of a host; the other gateways of its cluster follow
     #[arg(long, value_name = "PORT", value_parser = port)]
@@ -144,7 +147,7 @@ fn exchange(
                 Response::Progress(text) => progress(&text),
                 Response::Done(value) => return Ok(value),
                 Response::Failed(text) => bail!(text),
-                Response::Wrong(text) if text.starts_with("invalid request: unknown field") => {
+                Response::Wrong(text) if text.starts_with("invalid request: unknown ") => {
                     let remedy =
                         "the host or gateway runs an earlier release, which lacks an option: upgrade it";
                     return Err(Usage(format!("{remedy}: {text}")).into());
@@ -159,10 +162,10 @@ fn exchange(
     }
 }
 
-/// Returns a function that prints progress to stderr, in text mode only.
+/// Returns a function that prints progress to stderr, and with JSON only the warnings.
 pub(crate) fn print_progress(output: Output) -> impl FnMut(&str) {
     move |text| {
-        if output == Output::Text {
+        if output == Output::Text || text.starts_with(WARNING) {
             terminal::print_message(text);
         }
     }

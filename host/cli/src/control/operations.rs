@@ -1,5 +1,6 @@
 //! The operations that a host, a gateway or a direct mirror offers to operators.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ use verbatim_monitor::Health;
 use super::selection::{Future, select};
 use super::server::Handler;
 use super::{Operation, Response};
+
+/// The configs of each topic, and the patterns for future ones.
+type Configs = (BTreeMap<String, verbatim_modules::site::Properties>, Patterns);
 
 /// Returns a function that processes requests with these modules and the topics that select them. Requests to leave the cluster
 /// are passed on, with true for a dry run.
@@ -33,7 +37,7 @@ pub(crate) fn handler(
 pub(crate) fn of_gateway(
     modules: Arc<Modules>,
     topics: impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + 'static,
-    patterns: impl Fn() -> Patterns + Send + Sync + 'static,
+    configs: impl Fn() -> Configs + Send + Sync + 'static,
     readiness: impl Fn() -> Health + Send + Sync + 'static,
 ) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
@@ -41,7 +45,7 @@ pub(crate) fn of_gateway(
             let Health { is_good, text, .. } = readiness();
             done((is_good, text))
         }
-        Operation::Status => status(&modules, &patterns()),
+        Operation::Status => status(&modules, &configs()),
         Operation::History { name } => ended(modules.history(&name)),
         ask => match topics() {
             Ok(topics) => perform(&modules, &*topics, ask, &module, requester),
@@ -62,7 +66,9 @@ fn perform(
             Response::Wrong("only a host can leave a cluster".to_owned())
         }
         Operation::Readiness => Response::Wrong("only a gateway reports its readiness here".to_owned()),
-        Operation::Status => status(modules, &choosing.site().map(Site::patterns).unwrap_or_default()),
+        Operation::Status => {
+            status(modules, &(choosing.configs(), choosing.site().map(Site::patterns).unwrap_or_default()))
+        }
         Operation::History { name } => ended(modules.history(&name)),
         Operation::Rollback { name, force, dry_run } => {
             ended(modules.roll_back_or_check(&name, force, dry_run, choosing, requester))
@@ -72,7 +78,17 @@ fn perform(
             ended(modules.swap(&swap, choosing, requester))
         }
         Operation::Deploy {
-            name, topics, exclude, future_topics, config, shadow, dry_run, force, ..
+            name,
+            topics,
+            exclude,
+            future_topics,
+            config,
+            masks,
+            watch,
+            shadow,
+            dry_run,
+            force,
+            ..
         } => {
             let future = if future_topics { Future::Covered } else { Future::Ignored };
             let site = choosing.site().filter(|_| !topics.is_empty());
@@ -82,17 +98,29 @@ fn perform(
                 }
                 let mut deployment = Deployment::new(module);
                 (deployment.name, deployment.keys) = (name, config);
+                (deployment.masks, deployment.watch) = (masks, watch);
                 (deployment.topics, deployment.future) = (topics, scope);
                 (deployment.shadow, deployment.dry_run, deployment.force) =
                     (shadow.map(bound), dry_run, force);
                 modules.deploy(&deployment, choosing, requester)
             }))
         }
+        Operation::Mode { name, topics, watch, dry_run, force } => {
+            let only = (!topics.is_empty())
+                .then(|| select((&topics, &[]), Future::Kept(&name), choosing, requester));
+            deployed(only.transpose().and_then(|only| {
+                modules.change_mode(
+                    &verbatim_modules::ModeChange { name: &name, only, watch, dry_run, force },
+                    choosing,
+                    requester,
+                )
+            }))
+        }
         Operation::Remove { name, topics, dry_run, .. } if topics.is_empty() => {
             deployed(modules.remove_or_check(&name, &[], dry_run, choosing, requester))
         }
         Operation::Remove { name, topics, exclude, dry_run } => {
-            deployed(select((&topics, &exclude), Future::Removed(&name), choosing, requester).and_then(
+            deployed(select((&topics, &exclude), Future::Kept(&name), choosing, requester).and_then(
                 |(topics, scope)| modules.take_off(&name, (&topics, &scope), dry_run, choosing, requester),
             ))
         }
@@ -117,16 +145,20 @@ fn note_on_future(future_topics: bool, site: &dyn Site) -> Option<&'static str> 
     }
 }
 
-/// Returns the status of each module with its patterns.
-fn status(modules: &Modules, patterns: &Patterns) -> Response {
+/// Returns the status of each module with its topics and patterns.
+fn status(modules: &Modules, (configs, patterns): &Configs) -> Response {
     #[derive(Serialize)]
     struct Shown {
         #[serde(flatten)]
         status: Status,
         patterns: Vec<serde_json::Value>,
+        topics: Vec<serde_json::Value>,
+        watched: Vec<serde_json::Value>,
     }
-    let shown =
-        |status: Status| Shown { patterns: patterns.of(&status.name).map(Pattern::shown).collect(), status };
+    let shown = |status: Status| {
+        let (topics, watched) = modules.usage(&status.name, configs, patterns);
+        Shown { patterns: patterns.of(&status.name).map(Pattern::shown).collect(), topics, watched, status }
+    };
     done(Vec::from_iter(modules.status().into_iter().map(shown)))
 }
 

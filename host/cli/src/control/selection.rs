@@ -14,8 +14,8 @@ use super::super::values;
 pub(super) enum Future<'a> {
     Ignored,
     Covered,
-    /// They are taken from the kept patterns of this module.
-    Removed(&'a str),
+    /// They concern the kept patterns of this module.
+    Kept(&'a str),
 }
 
 /// Returns the selected topics, and the scope for future ones if it has an effect. Reports the topics that are left out.
@@ -37,7 +37,7 @@ pub(super) fn select(
     Note::all(&selected.excluded.items).iter().for_each(|note| requester.report(format!("note: {note}")));
     let kept = site.patterns();
     let is_covered = matches!(future, Future::Covered);
-    let kept = if let Future::Removed(name) = future { Vec::from_iter(kept.of(name)) } else { Vec::new() };
+    let kept = if let Future::Kept(name) = future { Vec::from_iter(kept.of(name)) } else { Vec::new() };
     let mut scope = Scope::default();
     if is_covered || !kept.is_empty() {
         scope = Scope { topics: expressions(&patterns)?, exclude: expressions(&exclude)? };
@@ -51,6 +51,12 @@ pub(super) fn select(
         selected.topics.retain(|topic| {
             if is_covered { is_reached(topic, &scope, requester) } else { scope.matches(topic) }
         });
+    }
+    if matches!(future, Future::Ignored) {
+        let named = Vec::from_iter(Selection::new(&patterns, &[]).names());
+        for topic in selected.topics.extract_if(.., |topic| is_internal(topic) && !named.contains(topic)) {
+            requester.report(format!("note: {topic} is left out: only its exact name selects it"));
+        }
     }
     let is_meant = |one: &&Expression| is_covered || kept.iter().any(|kept| names(one, kept));
     let meant = Vec::from_iter(scope.topics.iter().filter(is_meant).map(ToString::to_string));

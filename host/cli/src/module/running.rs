@@ -1,5 +1,6 @@
 //! `verbatim module swap`, `status`, `rollback` and `history`: manage the modules of a running host.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -166,6 +167,15 @@ const HISTORY: Columns = &[
     ("REASON", "reason"),
 ];
 
+const WATCHED: Columns = &[
+    ("TOPIC", "topic"),
+    ("VERDICT", "verdict"),
+    ("RECORDS", "records"),
+    ("AGO", "last_ms"),
+    ("CLIENT", "client"),
+    ("REASON", "reason"),
+];
+
 fn rows(done: &Value, columns: Columns) -> Vec<String> {
     let heading = columns.iter().map(|(heading, _)| (*heading).to_owned()).collect();
     let cell = |value: &Value, field: &str| match value.get(field).and_then(Value::as_u64) {
@@ -208,7 +218,35 @@ fn below(value: &Value) -> Vec<String> {
     // One line for each request.
     let evidence = evidence.map(|one| format!("  {}", shown(Some(one)).replace(['\n', '\r'], " ")));
     let patterns = value.get("patterns").map(items).unwrap_or_default();
-    evidence.chain(patterns.iter().map(pattern)).chain(candidate(value)).collect()
+    evidence
+        .chain(patterns.iter().map(pattern))
+        .chain(candidate(value))
+        .chain(topics(value))
+        .chain(watched(value))
+        .collect()
+}
+
+/// Returns a line for each set of topics with the same mode and masks.
+fn topics(module: &Value) -> impl Iterator<Item = String> {
+    let mut sets = BTreeMap::<_, Vec<_>>::new();
+    for topic in module.get("topics").map(items).unwrap_or_default() {
+        let masks = topic
+            .get("masks")
+            .map(items)
+            .unwrap_or_default()
+            .iter()
+            .map(|mask| format!("; {}", shown(Some(mask))));
+        let verb = if shown(topic.get("mode")) == "watch" { "only watches" } else { "is enforced on" };
+        sets.entry((verb, String::from_iter(masks))).or_default().push(shown(topic.get("topic")));
+    }
+    sets.into_iter().map(|((verb, masks), topics)| format!("  {verb} {}{masks}", topics.join(", ")))
+}
+
+fn watched(module: &Value) -> Vec<String> {
+    let Some(all) = module.get("watched").filter(|all| !items(all).is_empty()) else { return Vec::new() };
+    let title = "  what it would have done in this process; other gateways or hosts count their own clients:"
+        .to_owned();
+    [title].into_iter().chain(rows(all, WATCHED).iter().map(|line| format!("    {line}"))).collect()
 }
 
 fn pattern(value: &Value) -> String {
@@ -259,9 +297,10 @@ fn shown(value: Option<&Value>) -> String {
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
+    use serde_json::json;
+
     use super::super::super::Usage;
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn evidence_is_shown_below_its_row() {

@@ -144,7 +144,8 @@ impl Deadline {
         let budget = self.allowance.budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
         let used = processor.saturating_sub(processor_begun);
         let within = (used <= budget || used.saturating_sub(*self.overdue.get_or_insert(used)) < GRACE)
-            && wall.saturating_duration_since(wall_begun) <= self.allowance.wall();
+            && wall.saturating_duration_since(wall_begun) <= self.allowance.wall()
+            && crate::fuse::holds(used);
         if !within {
             self.missed = Some(budget.min(self.allowance.wall()));
         }
@@ -253,5 +254,12 @@ mod tests {
         deadline.paused = MAX_PAUSED;
         deadline.end(pause);
         assert!(ends(&mut deadline, read(0)), "there were enough of them");
+    }
+
+    #[test]
+    fn a_fuse_interrupts_only_the_call_that_has_it() {
+        let mut deadline = Deadline::new(Allowance::of_rule(Some(Duration::from_millis(100))));
+        assert_eq!(crate::fuse::briefly(|| while deadline.tick(HandedOver::default()) {}), None);
+        assert!(deadline.tick(HandedOver::default()), "the budget was not used up");
     }
 }

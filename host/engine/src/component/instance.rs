@@ -7,9 +7,11 @@ use verbatim_contract::{Description, Position, Replica};
 
 use super::rule::Rule;
 use super::sandbox::Sandbox;
+use crate::component::watching::Watching;
 use crate::judge::of_other_kind;
 use crate::registry::Awaited;
 use crate::review::review;
+use crate::watch::{Findings, is_validator, without_mode};
 use crate::{Call, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord, may_join};
 
 /// The judge of one append thread: a module in its own store. If the module fails, the store and instance are
@@ -18,6 +20,8 @@ pub struct Instance<P: Partition> {
     /// The mutex only makes an instance `Sync`. Judging does not lock it.
     running: Mutex<Running>,
     description: Description,
+    watching: Watching,
+    findings: Findings,
     partition: PhantomData<P>,
 }
 
@@ -28,7 +32,14 @@ pub(super) enum Running {
 
 impl<P: Partition> Instance<P> {
     pub(super) fn new(running: Running, description: Description) -> Self {
-        Self { running: Mutex::new(running), description, partition: PhantomData }
+        let watching = Watching::new(&description.name, matches!(running, Running::Rule(_)));
+        Self {
+            running: Mutex::new(running),
+            description,
+            watching,
+            findings: Findings::default(),
+            partition: PhantomData,
+        }
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
@@ -49,12 +60,21 @@ impl<P: Partition> Instance<P> {
     }
 
     /// Calls the module. A rule must get the call that [`review`] creates.
-    pub(crate) fn answer(&mut self, call: Call, partition: P) -> Judged<P> {
-        let judged = match self.running_mut() {
-            Running::Admission(sandbox) => sandbox.judge(call, Box::new(partition)),
-            Running::Rule(rule) => rule.judge(call, Box::new(partition)),
+    pub(crate) fn answer(&mut self, call: Call, mut partition: P) -> Judged<P> {
+        let is_watched = self.watching.applies_to(&mut partition);
+        let running = self.running.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let mut module = |call, partition: P| {
+            let mut findings = Findings::default();
+            let judged = match running {
+                Running::Admission(sandbox) => sandbox.judge(call, Box::new(partition)),
+                Running::Rule(rule) => rule.judge(call, Box::new(partition), is_watched, &mut findings),
+            };
+            (judged.unboxed(), findings)
         };
-        judged.unboxed()
+        let (judged, findings) =
+            if is_watched { self.watching.judge(call, partition, module) } else { module(call, partition) };
+        self.findings = findings;
+        judged
     }
 }
 
@@ -71,7 +91,7 @@ impl<P: Partition> Judge<P> for Instance<P> {
     }
 
     fn review(&mut self, judged: Judged<P>) -> Judged<P> {
-        review(judged, |call, partition| match self.running_mut() {
+        review(judged, is_validator(&self.description.name), |call, partition| match self.running_mut() {
             Running::Admission(_) => of_other_kind(false, &self.description, call, partition),
             Running::Rule(_) => self.answer(call, partition),
         })
@@ -98,11 +118,16 @@ impl<P: Partition> Judge<P> for Instance<P> {
         }
     }
 
+    fn take_findings(&mut self) -> Findings {
+        std::mem::take(&mut self.findings)
+    }
+
     fn memory_bytes(&self) -> usize {
         Self::memory_bytes(self)
     }
 
     fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
+        let keys = &without_mode(&self.description.name, keys)?;
         match &*self.running() {
             Running::Admission(sandbox) => sandbox.check_configuration(keys),
             Running::Rule(rule) => rule.check_configuration(keys),

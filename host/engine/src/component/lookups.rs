@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use verbatim_contract::MAX_TEXT_LEN;
+
 use super::bindings::registry::verbatim::registry::schemas::{self, Missing};
-use crate::registry::{Answer, Awaited, Format, Question, Registries, Schema};
+use crate::registry::{Answer, Awaited, Format, Question, Registries, Schema, Wanted};
+use crate::stage::cut_text;
+use crate::watch::{Findings, Severity};
 
 /// No registry has longer subjects.
 const SUBJECT_LEN_MAX: usize = 4_096;
@@ -16,12 +20,24 @@ pub(super) struct Lookups {
     base: Question,
     /// The schemas that were found, and whether the rule has read them.
     found: BTreeMap<u32, (Arc<Schema>, bool)>,
+    /// The subject of each earlier version. Another context of the registry may have the same id.
+    subjects: BTreeMap<u32, String>,
     pub(super) awaited: Option<Awaited>,
+    pub(super) blocking: Option<String>,
+    pub(super) findings: Findings,
 }
 
 impl Lookups {
     pub(super) fn new(registries: Option<Arc<dyn Registries>>, base: Question) -> Self {
-        Self { registries, base, found: BTreeMap::new(), awaited: None }
+        Self {
+            registries,
+            base,
+            found: BTreeMap::new(),
+            subjects: BTreeMap::new(),
+            awaited: None,
+            blocking: None,
+            findings: Findings::default(),
+        }
     }
 
     pub(super) fn topic(&self) -> String {
@@ -50,30 +66,65 @@ impl Lookups {
         Ok(subject.len() <= SUBJECT_LEN_MAX && self.ask(id, Some(subject))?.is_some())
     }
 
+    pub(super) fn id_of_guid(&mut self, guid: u128) -> Result<u32, Missing> {
+        match self.answer(Question { wanted: Wanted::IdOfGuid(guid), ..self.base.clone() })? {
+            Answer::Ids(ids) => ids.first().copied().ok_or(Missing::Unknown),
+            _ => Err(Missing::Unknown),
+        }
+    }
+
+    pub(super) fn earlier_versions(&mut self, id: u32, subject: &str) -> Result<Vec<u32>, Missing> {
+        let given =
+            Some((subject.len() <= SUBJECT_LEN_MAX).then(|| subject.to_owned()).ok_or(Missing::Unknown)?);
+        let question = Question { id, subject: given, wanted: Wanted::EarlierVersions, ..self.base.clone() };
+        let Answer::Ids(ids) = self.answer(question)? else { return Err(Missing::Unknown) };
+        self.subjects.extend(ids.iter().map(|id| (*id, subject.to_owned())));
+        Ok(ids)
+    }
+
+    pub(super) fn report(&mut self, severity: schemas::Severity, text: &str) {
+        // It may only stem from the missing answer.
+        if self.awaited.is_some() {
+            return;
+        }
+        let text = cut_text(text, MAX_TEXT_LEN).replace(char::is_control, " ");
+        let severity = match severity {
+            schemas::Severity::Note => Severity::Note,
+            schemas::Severity::Problem => Severity::Problem,
+            schemas::Severity::Blocking => {
+                self.blocking.get_or_insert_with(|| text.clone());
+                Severity::Blocking
+            }
+        };
+        self.findings.report(severity, text);
+    }
+
     fn find(&mut self, id: u32) -> Result<&mut (Arc<Schema>, bool), Missing> {
         if !self.found.contains_key(&id) {
-            self.ask(id, None)?;
+            self.ask(id, self.subjects.get(&id).cloned())?;
         }
         self.found.get_mut(&id).ok_or(Missing::Unknown)
     }
 
     /// Returns `None` if the schema is no version of the subject.
     fn ask(&mut self, id: u32, subject: Option<String>) -> Result<Option<()>, Missing> {
-        let no_access = || Missing::Unusable("no registry can be asked here".to_owned());
-        let registries = self.registries.as_ref().ok_or_else(no_access)?;
-        let question = Question { id, subject, ..self.base.clone() };
-        match registries.cached(&question) {
-            Some(Answer::Found(schema)) => {
+        match self.answer(Question { id, subject, ..self.base.clone() })? {
+            Answer::Found(schema) => {
                 self.found.entry(id).or_insert((schema, false));
                 Ok(Some(()))
             }
-            Some(Answer::OtherSubject) => Ok(None),
-            Some(Answer::Unknown) => Err(Missing::Unknown),
-            Some(Answer::Unusable(reason)) => Err(Missing::Unusable(reason)),
-            None => {
-                self.awaited.get_or_insert(Awaited { registries: Arc::clone(registries), question });
-                Err(Missing::Pending)
-            }
+            Answer::OtherSubject => Ok(None),
+            Answer::Unknown | Answer::Ids(_) => Err(Missing::Unknown),
+            Answer::Unusable(reason) => Err(Missing::Unusable(reason)),
         }
+    }
+
+    fn answer(&mut self, question: Question) -> Result<Answer, Missing> {
+        let no_access = || Missing::Unusable("no registry can be asked here".to_owned());
+        let registries = self.registries.as_ref().ok_or_else(no_access)?;
+        registries.cached(&question).ok_or_else(|| {
+            self.awaited.get_or_insert(Awaited { registries: Arc::clone(registries), question });
+            Missing::Pending
+        })
     }
 }

@@ -14,7 +14,8 @@ use super::rule::{self, Rule};
 use super::sandbox::{self, Sandbox};
 use super::state::State;
 use super::{Engine, Instance, Limits, LoadError};
-use crate::registry::{ADDRESS_KEY, block_on};
+use crate::registry::{ADDRESS_KEY, Answer, Question, Registries, Wanted, block_on};
+use crate::watch::without_mode;
 use crate::{Digest, Failure, Misconfigured, Partition};
 
 const PACKAGE: &str = "verbatim:produce/";
@@ -145,7 +146,7 @@ impl Module {
     /// # Errors
     /// Returns the module's explanation of what is wrong with the keys, or the reason why the module failed.
     pub fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        let engine = &self.shared.engine;
+        let (engine, keys) = (&self.shared.engine, &without_mode(&self.inspect().description.name, keys)?);
         match &self.shared.linked {
             Linked::Admission(linked) => sandbox::check_configuration(engine, linked, keys),
             Linked::Rule(linked) => {
@@ -164,12 +165,29 @@ impl Module {
     /// Checks that the registry in these keys answers, if the module asks one. Blocks the thread.
     #[doc(hidden)]
     pub fn check_registry(&self, keys: &[(String, String)]) -> Result<(), String> {
+        self.registry(keys).map_or(Ok(()), |(registry, registries)| block_on(registries.probe(registry)))
+    }
+
+    /// Returns the ids of a subject's versions at that registry, the latest first. Blocks the thread.
+    #[doc(hidden)]
+    pub fn versions(
+        &self,
+        keys: &[(String, String)],
+        subject: &str,
+        since_ms: i64,
+    ) -> Result<Vec<u32>, String> {
+        let Some((registry, registries)) = self.registry(keys) else { return Ok(Vec::new()) };
+        let (registry, subject) = (registry.clone(), Some(subject.to_owned()));
+        let question =
+            Question { registry, subject, since_ms, wanted: Wanted::Versions, ..Question::default() };
+        block_on(registries.fetch(question.clone()))?;
+        Ok(if let Some(Answer::Ids(ids)) = registries.cached(&question) { ids } else { Vec::new() })
+    }
+
+    fn registry<'a>(&self, keys: &'a [(String, String)]) -> Option<(&'a String, &Arc<dyn Registries>)> {
         let key = format!("{}.{ADDRESS_KEY}", self.inspect().description.name);
-        let found = keys.iter().find(|(name, _)| self.has_registry() && *name == key);
-        let Some(((_, registry), registries)) = found.zip(self.shared.engine.registries()) else {
-            return Ok(());
-        };
-        block_on(registries.probe(registry))
+        let (_, address) = keys.iter().find(|(name, _)| self.has_registry() && *name == key)?;
+        Some((address, self.shared.engine.registries()?))
     }
 }
 

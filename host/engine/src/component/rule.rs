@@ -5,6 +5,9 @@ mod live;
 
 use std::sync::Arc;
 
+use batch::STORAGE_ERROR;
+use live::Live;
+pub(super) use live::{Linked, describe};
 use verbatim_contract::{Reason, Refusal};
 
 use super::Engine;
@@ -12,10 +15,11 @@ use super::lookups::Lookups;
 use crate::registry::{ADDRESS_KEY, Awaited, Question};
 use crate::review::{RefusedRecord, plan_of};
 use crate::stage::TraceBudget;
+use crate::watch::{Findings, MODE_KEY, Severity};
 use crate::{Call, Denied, Failure, Judged, Misconfigured, Partition, Placed};
-use batch::STORAGE_ERROR;
-use live::Live;
-pub(super) use live::{Linked, describe};
+
+/// The age up to which a registry's "no" counts for a watched rule, which waits for no answer.
+const WATCHED_NO_MS: i64 = 300_000;
 
 /// A topic's keys for a rule, without the rule's name.
 type Keys = Vec<(String, String)>;
@@ -81,6 +85,8 @@ impl Rule {
         &mut self,
         call: Call,
         mut partition: Box<dyn Partition>,
+        is_watched: bool,
+        findings: &mut Findings,
     ) -> Judged<Box<dyn Partition>> {
         self.refused.clear();
         (self.trapped_on, self.awaited) = (None, None);
@@ -89,7 +95,7 @@ impl Rule {
             Ok(live) => live,
             Err(error) => return Judged { call, partition, verdict: Err(Denied::Failed(error.into())) },
         };
-        let appends = self.appends(&mut live, &call, &mut *partition);
+        let appends = self.appends(&mut live, &call, &mut *partition, is_watched, findings);
         self.memory_bytes = self.memory_bytes.max(live.memory_bytes());
         self.trace = self.trace.refilled(call.request.now_ms);
         live.take_lines().iter().filter(|_| self.trace.take()).for_each(|line| partition.trace(line));
@@ -106,6 +112,8 @@ impl Rule {
         live: &mut Live,
         call: &Call,
         partition: &mut dyn Partition,
+        is_watched: bool,
+        findings: &mut Findings,
     ) -> Result<Vec<Placed>, Denied> {
         // The records may be valid, so that the producer should keep them.
         let misconfigured = |text: String| {
@@ -113,6 +121,7 @@ impl Rule {
             Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text))
         };
         let mut keys = without(&self.name, &partition.keys(&self.name));
+        keys.retain(|(key, _)| key != MODE_KEY);
         let registry = take_address(&self.linked, &self.name, &mut keys).map_err(misconfigured)?;
         let _running = live.begin(&self.engine, call.record_count());
         if registry.is_some() || self.configured.as_ref() != Some(&keys) {
@@ -121,15 +130,21 @@ impl Rule {
             self.configured = Some(keys);
         }
         live.offer(registry.map(|registry| {
-            let (topic, since_ms) = (partition.topic(), call.request.now_ms);
+            let (topic, since_ms) = (
+                partition.topic(),
+                call.request.now_ms.saturating_sub(if is_watched { WATCHED_NO_MS } else { 0 }),
+            );
             let registries = self.engine.registries().filter(|_| topic.is_some()).cloned();
             let topic = topic.unwrap_or_default();
             Lookups::new(registries, Question { registry, topic, since_ms, ..Question::default() })
         }));
         let mut review = batch::Review::new(live, call, partition, &mut self.refused);
+        review.watched = is_watched.then_some((&self.name, findings));
         let appends = (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect();
         (self.trapped_on, self.awaited) = (review.trapped_on, review.awaited);
-        live.offer(None);
+        for (severity, text) in live.offer(None).into_iter().flat_map(|lookups| lookups.findings.reports) {
+            findings.report(if is_watched { severity.min(Severity::Problem) } else { severity }, text);
+        }
         appends
     }
 }

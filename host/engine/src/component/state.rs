@@ -80,6 +80,18 @@ impl schemas::Host for State {
     fn has_subject(&mut self, id: u32, subject: String) -> wasmtime::Result<Result<bool, Missing>> {
         Ok(self.lookups()?.has_subject(id, subject))
     }
+
+    fn id_of_guid(&mut self, high: u64, low: u64) -> wasmtime::Result<Result<u32, Missing>> {
+        Ok(self.lookups()?.id_of_guid(u128::from(high) << 64 | u128::from(low)))
+    }
+
+    fn earlier_versions(&mut self, id: u32, subject: String) -> wasmtime::Result<Result<Vec<u32>, Missing>> {
+        Ok(self.lookups()?.earlier_versions(id, &subject))
+    }
+
+    fn report(&mut self, severity: schemas::Severity, text: String) -> wasmtime::Result<()> {
+        self.lookups().map(|lookups| lookups.report(severity, &text))
+    }
 }
 
 impl config::Host for State {

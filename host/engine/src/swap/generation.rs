@@ -7,6 +7,7 @@ use std::time::{Instant, SystemTime};
 use super::counters::{Counters, Counts};
 use super::evidence::{Evidence, RollbackReason};
 use crate::stamp::Stamp;
+use crate::watch::Ledger;
 use crate::{Digest, Module};
 
 /// A module in a slot's service, with its counters and history.
@@ -20,6 +21,7 @@ pub struct Generation {
     rolled_back: OnceLock<RolledBack>,
     pub(super) counters: Counters,
     evidence: Mutex<Evidence>,
+    ledger: Mutex<Ledger>,
 }
 
 /// The reason why a module was put into service.
@@ -58,6 +60,7 @@ impl Generation {
             rolled_back: OnceLock::new(),
             counters: Counters::default(),
             evidence: Mutex::default(),
+            ledger: Mutex::default(),
         }
     }
 
@@ -108,6 +111,12 @@ impl Generation {
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counters.read()
+    }
+
+    /// Returns its verdicts on watched topics, and its reports.
+    #[doc(hidden)]
+    pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns true if the module rewrites records.

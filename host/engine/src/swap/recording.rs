@@ -6,6 +6,7 @@ use bytes::Bytes;
 use verbatim_batch::Codec;
 use verbatim_contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
 
+use crate::watch::MODE_KEY;
 use crate::{Digest, Incoming, Partition};
 
 /// The maximum size of a recording in bytes. Answers that exceed it are not recorded.
@@ -356,6 +357,8 @@ impl Partition for Replay {
 
     fn config(&mut self, key: &str) -> Option<String> {
         let found = self.recording.config.get(key).cloned();
+        // The engine asks for it, also under the name of a candidate that the topic has no keys for.
+        let found = found.or_else(|| key.ends_with(MODE_KEY).then_some(None));
         self.known(found, None)
     }
 

@@ -13,8 +13,9 @@ use super::{Event, Generation, Recorded, Slot, Stamp, Witness};
 use crate::judge::of_other_kind;
 use crate::registry::Awaited;
 use crate::review::review;
+use crate::watch::is_validator;
 use crate::{
-    Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord,
+    Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord, fuse,
 };
 
 /// Judges with the module that is in service in a slot. An atomic load per call detects a change. Like any
@@ -69,7 +70,11 @@ impl<P: Partition> SlotJudge<P> {
         let wanted = tap.as_ref().is_some_and(|tap| tap.wants(&call));
         let partition = if wanted { Recorded::recording(partition) } else { Recorded::plain(partition) };
         let Judged { call, partition, verdict } = self.serving.judge(call, partition);
-        let (partition, recording) = partition.into_parts();
+        let (mut partition, recording) = partition.into_parts();
+        if fuse::is_blown() {
+            return Judged { call, partition, verdict };
+        }
+        self.serving.note_findings(&call, &mut partition);
         if let (Some(tap), Some(recording)) = (tap, recording)
             && self.awaited().is_none()
         {
@@ -138,7 +143,9 @@ impl<P: Partition> Judge<P> for SlotJudge<P> {
     fn review(&mut self, judged: Judged<P>) -> Judged<P> {
         // The stamp must be current even if there is nothing to judge.
         self.catch_up();
-        review(judged, |call, partition| self.answer(true, call, partition))
+        review(judged, is_validator(&self.describe().name), |call, partition| {
+            self.answer(true, call, partition)
+        })
     }
 
     fn refused_records(&self) -> Vec<RefusedRecord> {
@@ -211,7 +218,7 @@ impl<P: Partition> Serving<P> {
         let judged = instance.answer(call, partition);
         let memory_bytes = instance.memory_bytes();
         // The call will be repeated.
-        let is_open = judged.verdict.is_err() && instance.awaited().is_some();
+        let is_open = judged.verdict.is_err() && (instance.awaited().is_some() || fuse::is_blown());
         if let Some(since) = since {
             self.tally.took(since.elapsed());
         }
@@ -220,6 +227,16 @@ impl<P: Partition> Serving<P> {
             self.tally.judged(&judged.verdict);
         }
         judged
+    }
+
+    fn note_findings(&mut self, call: &Call, partition: &mut P) {
+        let Some(findings) = self.instance.as_mut().map(Judge::take_findings).filter(|all| !all.is_empty())
+        else {
+            return;
+        };
+        let (topic, client) = (partition.topic().unwrap_or_default(), partition.client());
+        let new = self.generation.ledger().add(&topic, &client, findings, call.request.now_ms);
+        new.iter().for_each(|report| partition.trace(report));
     }
 
     /// Judges a call on which another generation failed, without counting it. Returns the partition in the

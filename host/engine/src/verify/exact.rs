@@ -222,6 +222,7 @@ impl Walk {
             start: call.position.start.max(request.source_start.min(end)),
             shown_epoch: epochs.fold(call.position.shown_epoch, i32::max),
             source: Some(source),
+            is_revised: false,
             may_be_old: !changes && self.appends.is_empty() && may_be_late,
             duplicates,
             entries: self.entries,

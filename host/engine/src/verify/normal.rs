@@ -29,6 +29,7 @@ pub(super) fn plan(
         start: call.position.start,
         shown_epoch: call.position.shown_epoch,
         source: None,
+        is_revised: false,
         may_be_old: false,
     };
     for &settled in settled {

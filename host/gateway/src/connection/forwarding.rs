@@ -54,6 +54,8 @@ pub(super) struct Forwarder<'a> {
     /// The name under which its accesses are noted differs if there are too many applications.
     application: Arc<str>,
     noted_as: Arc<str>,
+    /// Its name in the counts of watched modules.
+    watched_as: Arc<str>,
     unforwarded: Unforwarded,
     fetching: Option<Box<Fetching<'a>>>,
     fetched: SessionTopics,
@@ -85,6 +87,7 @@ impl<'a> Forwarder<'a> {
             listing: None,
             application: Arc::default(),
             noted_as: Arc::default(),
+            watched_as: Arc::default(),
             unforwarded: Unforwarded::default(),
             fetching: None,
             fetched: SessionTopics::default(),
@@ -229,6 +232,7 @@ impl<'a> Forwarder<'a> {
 
     fn list(&mut self, frame: &[u8]) {
         let client = self.client(frame);
+        self.watched_as = verbatim_engine::watch::client_name(&client.client_id, &client.host).into();
         self.application = client.application().into();
         self.noted_as = self.shared.active().site.application_of(&client);
         self.listing = Some(self.shared.clients.add(client, &self.session.client));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use verbatim_client::cluster::Partition;
 use verbatim_engine::registry::Awaited;
-use verbatim_modules::forwarded::{Admission, Changed, Refusal, Write};
+use verbatim_modules::forwarded::{Changed, Refusal, Verdict, Write};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::ProduceRequest;
@@ -15,7 +15,6 @@ use super::refused::{Answer, Refused};
 use super::sequences::Sequences;
 use crate::rules::Rules;
 
-const TURN: Duration = Duration::from_millis(5);
 /// The changed batches of a request may have this multiple of their received size, and these bytes.
 const GROWTH_MAX: (usize, usize) = (4, 1 << 20);
 
@@ -30,6 +29,7 @@ pub(crate) struct Judged {
     /// The module of each batch that one has refused.
     pub(super) refused_by: Vec<String>,
     api_version: i16,
+    client: Arc<str>,
     pub(super) rules: Arc<Rules>,
     /// The places of the next topic and of its next partition.
     next: (usize, usize),
@@ -42,9 +42,10 @@ pub(crate) struct Judged {
 }
 
 impl Judged {
-    pub(super) fn new(
+    pub(crate) fn new(
         request: ProduceRequest,
         api_version: i16,
+        client: Arc<str>,
         rules: Arc<Rules>,
         refused: Refused,
     ) -> Self {
@@ -56,6 +57,7 @@ impl Judged {
             changed: 0,
             refused_by: Vec::new(),
             api_version,
+            client,
             rules,
             next: (0, 0),
             room: GROWTH_MAX.1,
@@ -74,12 +76,13 @@ impl Judged {
         self.next.0 >= self.request.topic_data.len()
     }
 
-    pub(super) fn advance(mut self, admission: &Admission) -> Self {
+    /// Goes on until the turn is over, a schema is missing, or `judge` declines a batch.
+    pub(super) fn advance(mut self, turn: Duration, judge: impl Fn(&Write) -> Option<Verdict>) -> Self {
         let begun = Instant::now();
-        while !self.is_complete() && begun.elapsed() < TURN {
-            self.next = match self.judge_next(admission) {
-                Some(()) if self.awaited.is_some() => break,
-                Some(()) => (self.next.0, self.next.1 + 1),
+        while !self.is_complete() && begun.elapsed() < turn {
+            self.next = match self.judge_next(&judge) {
+                Some(false) => break,
+                Some(true) => (self.next.0, self.next.1 + 1),
                 None => (self.next.0 + 1, 0),
             };
         }
@@ -93,22 +96,31 @@ impl Judged {
         }
     }
 
-    /// Returns `None` if the topic has nothing more to judge.
-    fn judge_next(&mut self, admission: &Admission) -> Option<()> {
+    /// Returns `None` if the topic has nothing more to judge, and false if the batch is left to the next turn.
+    fn judge_next(&mut self, judge: impl Fn(&Write) -> Option<Verdict>) -> Option<bool> {
         let topic = self.request.topic_data.get_mut(self.next.0)?;
         let (rules, data) =
             (self.rules.topics.get(topic.name.as_str())?, topic.partition_data.get_mut(self.next.1)?);
         if self.refused.batches.get(&data.index).is_some_and(|batch| batch.topic == topic.name) {
-            return Some(());
+            return Some(true);
         }
         let partition = Partition { topic: topic.name.to_string(), index: data.index };
         let records = data.records.clone().unwrap_or_default();
         let (received_len, unfetched) = (records.len(), self.unfetched.take());
-        let verdict = rules.selection.clone().and_then(|selection| {
+        let asked = rules.selection.clone().map(|selection| {
             let (acks, api_version, arrival_ms) = (self.request.acks, self.api_version, self.arrival.1);
-            let write =
-                Write { selection, partition: partition.clone(), records, acks, api_version, arrival_ms };
-            let changed = admission.judge(&write)?;
+            judge(&Write {
+                selection,
+                partition: partition.clone(),
+                client: Arc::clone(&self.client),
+                records,
+                acks,
+                api_version,
+                arrival_ms,
+            })
+        });
+        let Some(verdict) = asked.transpose() else { return Some(false) };
+        let verdict = verdict.flatten().and_then(|changed| {
             let room = self.room.saturating_add(received_len.saturating_mul(GROWTH_MAX.0));
             self.room = changed.as_ref().map_or(Ok(room), |changed| room_after(changed, room))?;
             Ok(changed)
@@ -132,7 +144,7 @@ impl Judged {
                 self.refused.take(&topic.name, data, Answer::Refusal(refusal));
             }
         }
-        Some(())
+        Some(self.awaited.is_none())
     }
 }
 

@@ -63,17 +63,22 @@ pub(crate) async fn translate(
             );
         }
     }
-    if batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch)) {
+    let has_doubts = batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch));
+    if has_doubts {
         pool.catch_up().await;
         Box::pin(look_up_unseen(shared, era, name, batches.iter().map(|(batch, ..)| batch).collect())).await;
     }
     let first = batches.iter().filter(|(batch, ..)| batch.place == Place::First);
     let first = first.map(|(batch, ..)| batch.key(era)).collect();
-    let answers = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
-    let answers: Vec<_> = stream::iter(answers).buffered(CONCURRENT_MAX).collect().await;
-    for ((batch, topic, data), answer) in batches.into_iter().zip(answers) {
+    let mut answers = Vec::new().into_iter();
+    // Soon after a switch, all batches are left to their leaders.
+    if has_doubts || batches.iter().any(|(batch, ..)| matches!(batch.place, Place::First | Place::Fenced)) {
+        let each = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
+        answers = stream::iter(each).buffered(CONCURRENT_MAX).collect::<Vec<_>>().await.into_iter();
+    }
+    for (batch, topic, data) in batches {
         let records = data.records.take().unwrap_or_default();
-        match answer {
+        match answers.next().flatten() {
             Some(answer) => refused.take(topic, data, answer),
             None => data.records = Some(batch.rewrite(&records).unwrap_or(records)),
         }

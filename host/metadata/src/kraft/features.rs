@@ -23,8 +23,8 @@ pub(super) const SUPPORTED: &[(&str, i16, i16)] = &[
 
 /// A feature that only Verbatim hosts register, so that they recognize each other. Controllers accept unknown features.
 pub(super) const HOST: &str = "verbatim.version";
-/// Its highest level. Hosts of level 1 do not apply patterns to the copies that they create.
-pub(super) const HOST_LEVEL: i16 = 2;
+/// Its highest level. Hosts of level 1 do not apply patterns to the copies that they create, and those of level 2 watch no module.
+pub(super) const HOST_LEVEL: i16 = 3;
 
 /// The level of `metadata.version` from which on brokers can be cordoned (4.3-IV0).
 const WITH_CORDONS: i16 = 30;
@@ -59,10 +59,13 @@ impl Member {
 }
 
 impl Image {
-    /// Returns true if a broker was last started as a host that applies patterns.
+    /// Returns true if a broker was last started as a host of at least this level.
     #[doc(hidden)]
-    pub fn knows_patterns(&self, node: i32) -> bool {
-        self.supported.get(&node).and_then(|levels| levels.get(HOST)).is_some_and(|(_, level)| *level >= 2)
+    pub fn has_host_level(&self, node: i32, needed: u8) -> bool {
+        self.supported
+            .get(&node)
+            .and_then(|levels| levels.get(HOST))
+            .is_some_and(|(_, level)| *level >= needed.into())
     }
 }
 

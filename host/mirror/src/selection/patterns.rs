@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use verbatim_protocol::pattern::{Pattern, anchored, is_same_except_for_dots};
 
 /// The maximum number of names in each set of a warning.
 const NAMED_MAX: usize = 10;
@@ -11,29 +12,15 @@ const NAMED_MAX: usize = 10;
 #[derive(Debug, Clone)]
 pub(crate) struct Patterns(Vec<Pattern>);
 
-#[derive(Debug, Clone)]
-struct Pattern {
-    text: String,
-    regex: Regex,
-    /// True if a match must cover the whole name.
-    is_whole: bool,
-    /// The names that the pattern spells out, if it is nothing but names.
-    names: Vec<String>,
-    /// The pattern in which single dots match only dots, if it has any.
-    literal: Option<Regex>,
-}
-
 impl Patterns {
     /// Creates patterns that must match the whole name.
     pub(crate) fn new(patterns: &[Regex]) -> Self {
-        // A valid pattern is usually also valid in a group. If it is not, `is_whole` has the same effect.
-        let whole = |given: &Regex| Regex::new(&format!("^(?:{given})$")).unwrap_or_else(|_| given.clone());
-        Self(patterns.iter().map(|given| Pattern::new(given, whole(given), true)).collect())
+        Self(patterns.iter().map(Pattern::whole).collect())
     }
 
     /// Creates patterns that match as they are.
     pub(crate) fn as_given(patterns: &[Regex]) -> Self {
-        Self(patterns.iter().map(|given| Pattern::new(given, given.clone(), false)).collect())
+        Self(patterns.iter().map(Pattern::as_given).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -93,7 +80,7 @@ impl Patterns {
     pub(crate) fn globs(&self, names: &[&str]) -> Vec<String> {
         let warning = |pattern: &Pattern| {
             let meant = pattern.as_glob()?;
-            let glob = Regex::new(&format!("^(?:{meant})$")).ok()?;
+            let glob = anchored(&meant).ok()?;
             let found: Vec<&str> = names.iter().copied().filter(|name| pattern.matches(name)).collect();
             let as_glob: Vec<&str> = names.iter().copied().filter(|name| glob.is_match(name)).collect();
             (found != as_glob && !as_glob.is_empty()).then(|| {
@@ -127,67 +114,6 @@ impl Patterns {
     }
 }
 
-impl Pattern {
-    fn new(given: &Regex, regex: Regex, is_whole: bool) -> Self {
-        let text = as_written(given).to_owned();
-        let inner = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).unwrap_or(&text);
-        let names = inner.split('|').map(|name| name.replace(r"\.", ".").replace(r"\-", "-"));
-        let names = names.map(|name| (!name.is_empty() && name.chars().all(is_plain)).then_some(name));
-        // An expression of a program may match a part of a name.
-        let literal = Some(with_literal_dots(&text))
-            .filter(|literal| *literal != text && (is_whole || text != regex.as_str()));
-        let literal = literal.and_then(|literal| Regex::new(&format!("^(?:{literal})$")).ok());
-        Self { names: names.collect::<Option<_>>().unwrap_or_default(), text, regex, is_whole, literal }
-    }
-
-    /// Returns true if the pattern matches this name only because of the dots in another one.
-    fn means_other(&self, name: &str, all: &BTreeSet<&str>) -> bool {
-        self.literal.as_ref().is_some_and(|literal| {
-            !literal.is_match(name)
-                && all.iter().any(|other| is_same_except_for_dots(other, name) && literal.is_match(other))
-        })
-    }
-
-    fn matches(&self, name: &str) -> bool {
-        self.regex.find(name).is_some_and(|found| !self.is_whole || found.range() == (0..name.len()))
-    }
-
-    /// Returns the expression with the meaning that the pattern has as a glob, if it looks like one.
-    fn as_glob(&self) -> Option<String> {
-        let is_wild = |char: char| matches!(char, '*' | '?');
-        let mut pairs = self.text.chars().zip(self.text.chars().skip(1));
-        let repeats_letter = pairs.any(|(before, char)| is_wild(char) && is_plain(before) && before != '.');
-        let looks_like = repeats_letter && self.text.chars().all(|char| is_plain(char) || is_wild(char));
-        looks_like.then(|| self.text.replace('.', r"\.").replace('*', ".*").replace('?', "."))
-    }
-}
-
-/// Returns true for the characters of topic names.
-fn is_plain(char: char) -> bool {
-    char.is_ascii_alphanumeric() || matches!(char, '.' | '_' | '-')
-}
-
-/// Escapes each dot that is neither repeated nor in a class.
-fn with_literal_dots(pattern: &str) -> String {
-    let (mut escaped, mut chars, mut classes) = (String::new(), pattern.chars().peekable(), 0_usize);
-    while let Some(char) = chars.next() {
-        match char {
-            '[' => classes = classes.saturating_add(1),
-            ']' => classes = classes.saturating_sub(1),
-            '.' if classes == 0 && !matches!(chars.peek(), Some('*' | '+' | '?' | '{')) => escaped.push('\\'),
-            _ => {}
-        }
-        escaped.push(char);
-        escaped.extend(chars.next_if(|_| char == '\\'));
-    }
-    escaped
-}
-
-fn is_same_except_for_dots(pattern: &str, name: &str) -> bool {
-    pattern.len() == name.len()
-        && pattern.bytes().zip(name.bytes()).all(|(own, other)| own == b'.' || own == other)
-}
-
 pub(super) fn listed(names: &[&str]) -> String {
     let first = names.get(..NAMED_MAX).unwrap_or(names).join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
@@ -195,12 +121,6 @@ pub(super) fn listed(names: &[&str]) -> String {
         0 => first,
         more => format!("{first} and {more} more"),
     }
-}
-
-/// Returns the pattern from which [`whole_name`](crate::verify::whole_name) created an expression.
-pub(crate) fn as_written(pattern: &Regex) -> &str {
-    let pattern = pattern.as_str();
-    pattern.strip_prefix("^(?:").and_then(|rest| rest.strip_suffix(")$")).unwrap_or(pattern)
 }
 
 impl std::fmt::Display for Patterns {

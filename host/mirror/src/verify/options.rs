@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use regex::Regex;
 use verbatim_client::cluster::ClusterConfig;
+use verbatim_protocol::pattern::anchored;
 
 use super::error::VerifyError;
 use crate::rename::Renames;
@@ -89,7 +90,7 @@ impl Options {
 pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile the original expression first, so that errors show the user's text.
     Regex::new(pattern)?;
-    Regex::new(&format!("^(?:{pattern})$"))
+    anchored(pattern)
 }
 
 /// Refuses invalid options, and those that exclude each other.

@@ -10,6 +10,7 @@ use verbatim_engine::Module;
 use verbatim_protocol::names::first_of;
 
 use super::DeployError;
+use crate::keys::Given;
 use crate::site::{Properties, Site};
 use crate::topics::{judges, mode_of_future};
 
@@ -33,7 +34,7 @@ impl Future {
     /// `rewrites` tells whether the module needs the permission to change the records of a topic with these configs.
     pub(super) fn adding(
         (name, module): (&str, &Module),
-        (scope, given): (&Scope, &Properties),
+        (scope, given): (&Scope, &Given),
         site: &dyn Site,
         rewrites: impl Fn((String, Properties)) -> bool,
     ) -> Result<Self, DeployError> {
@@ -49,14 +50,15 @@ impl Future {
         let last = kept.iter().map(|pattern| pattern.last).max().unwrap_or(0).saturating_add(1);
         let pattern = |topics: &Expression| {
             let earlier = kept.of(name).find(|pattern| pattern.topics == *topics);
-            let keys = earlier.iter().flat_map(|pattern| &pattern.keys).chain(given);
+            let mut keys = earlier.map(|pattern| pattern.keys.clone()).unwrap_or_default();
+            given.apply(&mut keys);
             let mut pattern = Pattern {
                 module: name.to_owned(),
                 is_rule: module.is_rule(),
                 topics: topics.clone(),
                 exclude: scope.exclude.iter().filter(|one| one.may_overlap(topics)).cloned().collect(),
                 exempt: Vec::new(),
-                keys: keys.map(|(key, value)| (key.clone(), value.clone())).collect(),
+                keys,
                 rewrites: false,
                 first: earlier.map_or(last, |pattern| pattern.first),
                 last,
@@ -75,6 +77,37 @@ impl Future {
     pub(super) fn removing(name: &str, scope: &Scope, kept: &Patterns) -> Result<Self, DeployError> {
         let entries = kept.of(name).filter_map(|pattern| without(pattern, scope)).collect();
         Self { name: name.to_owned(), entries, added: Vec::new(), removed: scope.clone() }.within_limits(kept)
+    }
+
+    /// Returns the change that gives patterns other keys.
+    pub(super) fn replacing(name: &str, changed: Vec<Pattern>) -> Self {
+        Self {
+            name: name.to_owned(),
+            entries: changed.iter().map(Pattern::entry).collect(),
+            added: changed,
+            removed: Scope::default(),
+        }
+    }
+
+    /// Returns a name for the future topics that a changed pattern may share with a kept one, and their keys before and after.
+    pub(super) fn overlaps(&self, kept: &Patterns) -> Vec<(String, Properties, Properties)> {
+        let excludes =
+            |one: &Pattern, other: &Pattern| one.exclude.iter().any(|own| own.contains(&other.topics));
+        let pairs = self.added.iter().flat_map(|new| kept.of(&self.name).map(move |old| (old, new)));
+        let overlap = |(old, new): (&Pattern, &Pattern)| {
+            if old.topics == new.topics {
+                return Some((new.as_topic().0, old.keys.clone(), new.keys.clone()));
+            }
+            let after = old.keys.clone().into_iter().chain(new.keys.clone()).collect();
+            (old.topics.may_overlap(&new.topics) && !excludes(old, new) && !excludes(new, old)).then(|| {
+                (
+                    format!("future topics that match both `{}` and `{}`", old.topics, new.topics),
+                    old.keys.clone(),
+                    after,
+                )
+            })
+        };
+        pairs.filter_map(overlap).collect()
     }
 
     fn within_limits(self, kept: &Patterns) -> Result<Self, DeployError> {

@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use verbatim_broker::patterns::{Patterns, Scope, select};
-use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, module, rules, selects};
+use verbatim_broker::properties::{DEFAULT_MODULE, selects};
 use verbatim_broker::{Distribution, Judges as _, module_keys};
 use verbatim_engine::Module;
+use verbatim_engine::watch::mode_key;
+use verbatim_protocol::names::all_of;
 
 use super::future::Future;
 use super::{DeployError, Deployment};
+use crate::keys::{Given, REDACT, deselect, is_watched};
 use crate::service::{distribute, is_distributed};
 use crate::site::{Edit, Properties, Site};
 use crate::topics::patterns;
-use crate::{Modules, Requester, Swap, SwapError, Topics};
+use crate::{Modules, Requester, Swap, SwapError, Topics, protections};
 
 /// The change of several topics, and of the patterns for future ones.
 pub(super) struct Selection<'a> {
@@ -37,10 +40,10 @@ impl<'a> Selection<'a> {
     ) -> Result<Self, DeployError> {
         let (description, names) = (&module.inspect().description, modules.names());
         let own = |properties: &Properties| module_keys(properties, &names, &description.name);
-        let given: Properties =
-            deployment.keys.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())).collect();
-        let accepted = Properties::from_iter(own(&given));
-        if let Some(key) = given.keys().find(|key| !accepted.contains_key(*key)) {
+        let given = Given::new(&description.name, &deployment.keys, &deployment.masks, deployment.watch)
+            .map_err(DeployError::Invalid)?;
+        let accepted = Properties::from_iter(own(&given.keys));
+        if let Some(key) = given.keys.keys().find(|key| !accepted.contains_key(*key)) {
             return Err(DeployError::Invalid(format!(
                 "--config only sets the keys of this module, which begin with `{}.`, key=`{key}`",
                 description.name
@@ -51,7 +54,9 @@ impl<'a> Selection<'a> {
                 "schemas and other keys belong to topics: name them with --topics".to_owned(),
             ));
         }
-        let rewrites = |topic| {
+        let rewrites = |mut topic: (String, Properties)| {
+            // A topic cannot get the permission later, when the module is enforced.
+            topic.1.remove(&mode_key(&description.name));
             let swap = Swap {
                 name,
                 module: deployment.module,
@@ -71,7 +76,7 @@ impl<'a> Selection<'a> {
             (&deployment.topics, future),
             topics,
             Arc::new(move |properties| {
-                properties.extend(given.clone());
+                given.apply(properties);
                 select(&selected, is_rule, properties)
             }),
         )?;
@@ -115,7 +120,7 @@ impl<'a> Selection<'a> {
         )
     }
 
-    fn of(
+    pub(super) fn of(
         (names, future): (&[String], Future),
         topics: &'a dyn Topics,
         edit: Edit,
@@ -140,6 +145,39 @@ impl<'a> Selection<'a> {
     /// Returns the configs that the topics would have, with one topic for each new pattern.
     pub(super) fn checked(&self) -> BTreeMap<String, Properties> {
         self.topics.clone().into_iter().chain(self.future.as_topics()).collect()
+    }
+
+    /// Warns of each protection by this module that the change would end, on the topics whose present configs matter.
+    pub(super) fn warn_of_endings(
+        &self,
+        (name, described): (&str, &str),
+        matters: impl Fn(&Properties) -> bool,
+        requester: &dyn Requester,
+    ) {
+        let Some(site) = self.site else { return };
+        let selecting = site.properties().into_iter().filter(|(_, before)| selects(before, name));
+        let existing = selecting.filter_map(|(topic, before)| {
+            self.topics.get(&topic).map(|after| (topic, before, after.clone()))
+        });
+        let mut endings = BTreeMap::<_, Vec<_>>::new();
+        for (topic, before, after) in
+            existing.chain(self.future.overlaps(&site.patterns())).filter(|(_, before, _)| matters(before))
+        {
+            if let Some(ended) = protections::ended(described, &before, &after) {
+                endings
+                    .entry((ended, described == REDACT && !is_watched(&after, described)))
+                    .or_default()
+                    .push(topic);
+            }
+        }
+        for ((ended, has_lists), topics) in endings {
+            let remedy = if has_lists {
+                ". A list in --config replaces the earlier one, and so does that of a later pattern: repeat the items that are to stay"
+            } else {
+                ""
+            };
+            requester.report(format!("warning: on {}, {name} stops {ended}{remedy}", all_of(&topics)));
+        }
     }
 
     pub(super) fn changes_patterns(&self) -> bool {
@@ -224,23 +262,6 @@ pub(super) fn users(name: &str, topics: &dyn Topics) -> BTreeSet<String> {
     let all = topics.site().map(Site::properties).unwrap_or_default();
     let users = all.into_iter().filter(|(_, properties)| selects(properties, name)).map(|(topic, _)| topic);
     users.chain(topics.of_mode(name, true)).collect()
-}
-
-/// Takes a module off a topic, with its keys. `names` are the loaded modules.
-fn deselect(name: &str, names: &BTreeMap<String, String>, properties: &mut Properties) {
-    let others = rules(properties).filter(|rule| *rule != name).collect::<Vec<_>>().join(",");
-    properties.remove(RULES);
-    properties.extend((!others.is_empty()).then(|| (RULES.to_owned(), others)));
-    if module(properties) == name {
-        properties.remove(MODULE);
-    }
-    let described = names.get(name).map_or(name, String::as_str);
-    // The same rule may be selected under a second name.
-    if !names.iter().any(|(other, its)| its == described && selects(properties, other)) {
-        for (key, _) in module_keys(properties, names, described) {
-            properties.remove(&key);
-        }
-    }
 }
 
 fn invalid(topic: &str, reason: &str) -> DeployError {

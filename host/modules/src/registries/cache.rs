@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use verbatim_engine::registry::{Answer, Format, Question, Schema};
 
 use super::api::Usable;
+use crate::registries::api::Key;
 
 const BYTES_MAX: usize = 64 << 20;
 /// The memory of an entry or a subject without its texts.
@@ -20,7 +21,7 @@ const UNKNOWN_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Cache {
-    known: BTreeMap<u32, Known>,
+    known: BTreeMap<Key, Known>,
     /// The time of the question for each id that the registry lacks.
     unknown: BTreeMap<u32, i64>,
     bytes: usize,
@@ -44,9 +45,15 @@ impl Known {
 }
 
 impl Cache {
+    /// Returns the key under which the answer is or was.
+    pub(super) fn key(&self, question: &Question) -> Key {
+        let own = (question.id, question.subject.clone().unwrap_or_default());
+        if self.known.contains_key(&own) { own } else { (question.id, String::new()) }
+    }
+
     pub(super) fn answer(&mut self, question: &Question) -> Option<Answer> {
         let is_current = |asked_ms: Option<i64>| asked_ms >= Some(question.since_ms);
-        let Some(known) = self.known.get_mut(&question.id) else {
+        let Some(known) = self.known.get_mut(&self.key(question)) else {
             return is_current(self.unknown.get(&question.id).copied()).then_some(Answer::Unknown);
         };
         match &question.subject {
@@ -60,23 +67,31 @@ impl Cache {
     }
 
     /// Returns true once whenever a schema has become old.
-    pub(super) fn take_due(&mut self, id: u32, now: Instant) -> bool {
-        let due = self.known.get_mut(&id).filter(|known| now.duration_since(known.fetched_at) > FRESH);
+    pub(super) fn take_due(&mut self, key: &Key, now: Instant) -> bool {
+        let due = self.known.get_mut(key).filter(|known| now.duration_since(known.fetched_at) > FRESH);
         due.map(|known| known.fetched_at = now).is_some()
     }
 
     /// Lets a schema serve for another interval, because it cannot be fetched. Returns false if there is none.
-    pub(super) fn prolong(&mut self, id: u32) -> bool {
-        self.known.get_mut(&id).map(|known| known.fetched_at = Instant::now()).is_some()
+    pub(super) fn prolong(&mut self, key: &Key) -> bool {
+        self.known.get_mut(key).map(|known| known.fetched_at = Instant::now()).is_some()
+    }
+
+    /// Returns true if a fresh entry lacks the subject of this question.
+    pub(super) fn denies(&self, key: &Key, question: &Question) -> bool {
+        let both = self.known.get(key).zip(question.subject.as_ref());
+        both.is_some_and(|(known, subject)| {
+            known.fetched_at.elapsed() < FRESH && !known.subjects.contains(subject)
+        })
     }
 
     pub(super) fn highest_id(&self) -> u32 {
-        self.known.last_key_value().map_or(0, |(id, _)| *id)
+        self.known.last_key_value().map_or(0, |((id, _), _)| *id)
     }
 
     /// Adds or replaces a schema. Makes room by forgetting first those that no topic could use, and then those unused for longest.
-    pub(super) fn insert(&mut self, id: u32, schema: Usable, subjects: BTreeSet<String>) {
-        let used_at = self.remove(id).and_then(|known| known.used_at);
+    pub(super) fn insert(&mut self, key: Key, schema: Usable, subjects: BTreeSet<String>) {
+        let used_at = self.remove(&key).and_then(|known| known.used_at);
         let known = Known {
             schema: parsed(schema),
             subjects,
@@ -84,12 +99,12 @@ impl Cache {
             fetched_at: Instant::now(),
             used_at,
         };
-        self.put(id, known);
+        self.put(key, known);
     }
 
     /// Records that what is missing now was missing at this time too.
     pub(super) fn settle(&mut self, id: u32, asked_ms: i64) {
-        if let Some(known) = self.known.get_mut(&id) {
+        if let Some(known) = self.known.get_mut(&(id, String::new())) {
             known.complete_ms = Some(asked_ms);
             return;
         }
@@ -100,23 +115,23 @@ impl Cache {
         self.unknown.insert(id, asked_ms);
     }
 
-    pub(super) fn forget(&mut self, id: u32) {
-        self.remove(id);
+    pub(super) fn forget(&mut self, key: &Key) {
+        self.remove(key);
     }
 
-    fn put(&mut self, id: u32, known: Known) {
+    fn put(&mut self, key: Key, known: Known) {
         self.bytes += known.len_bytes();
         while self.bytes > BYTES_MAX
-            && let Some((&unused, _)) = self.known.iter().min_by_key(|(_, known)| known.used_at)
+            && let Some((unused, _)) = self.known.iter().min_by_key(|(_, known)| known.used_at)
         {
-            self.remove(unused);
+            self.remove(&unused.clone());
         }
-        self.unknown.remove(&id);
-        self.known.insert(id, known);
+        self.unknown.remove(&key.0);
+        self.known.insert(key, known);
     }
 
-    fn remove(&mut self, id: u32) -> Option<Known> {
-        self.known.remove(&id).inspect(|known| self.bytes -= known.len_bytes())
+    fn remove(&mut self, key: &Key) -> Option<Known> {
+        self.known.remove(key).inspect(|known| self.bytes -= known.len_bytes())
     }
 }
 
@@ -138,7 +153,7 @@ mod tests {
 
     fn insert(cache: &mut Cache, id: u32, len: usize, subject: &str) {
         let source = Source { format: "AVRO".to_owned(), text: " ".repeat(len), references: Vec::new() };
-        cache.insert(id, Ok(source), BTreeSet::from([subject.to_owned()]));
+        cache.insert((id, String::new()), Ok(source), BTreeSet::from([subject.to_owned()]));
     }
 
     fn ask(cache: &mut Cache, id: u32, since_ms: i64) -> Option<Answer> {
@@ -170,8 +185,8 @@ mod tests {
         assert!(
             cache.bytes <= BYTES_MAX
                 && cache.unknown.len() <= UNKNOWN_MAX
-                && cache.prolong(1)
-                && cache.prolong(49)
+                && cache.prolong(&(1, String::new()))
+                && cache.prolong(&(49, String::new()))
         );
     }
 
@@ -179,7 +194,10 @@ mod tests {
     fn an_old_schema_is_due_once_and_serves_meanwhile() {
         let (mut cache, later) = (Cache::default(), Instant::now() + 2 * FRESH);
         insert(&mut cache, 1, 1, "t-value");
-        assert_eq!([Instant::now(), later, later].map(|now| cache.take_due(1, now)), [false, true, false]);
+        assert_eq!(
+            [Instant::now(), later, later].map(|now| cache.take_due(&(1, String::new()), now)),
+            [false, true, false]
+        );
         assert!(ask(&mut cache, 1, 0).is_some());
     }
 
@@ -189,6 +207,6 @@ mod tests {
         insert(&mut cache, 1, 1, "t-value");
         cache.known.values_mut().for_each(|known| known.fetched_at -= 2 * STALE);
         assert_eq!(ask(&mut cache, 1, 0), None);
-        assert!(cache.prolong(1) && ask(&mut cache, 1, 0).is_some());
+        assert!(cache.prolong(&(1, String::new())) && ask(&mut cache, 1, 0).is_some());
     }
 }

@@ -4,19 +4,23 @@
 //! of the registry may lag. Only a few questions are repeated at once, and the others keep their lanes unless there is room for them
 //! to wait, so wrong ids limit their own rate.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout_at};
-use verbatim_engine::registry::{Answer, PATIENCE, Question};
+use verbatim_engine::registry::{Answer, PATIENCE, Question, Wanted};
 use verbatim_monitor::Problem;
 use verbatim_protocol::clock::now_ms;
 
 use super::api::{Api, Failure, Kind};
 use super::cache::Cache;
 use super::saved::Saved;
+use crate::registries::api::Source;
+use crate::registries::lists;
+use crate::registries::lists::Lists;
 use crate::remote::lock;
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -38,6 +42,7 @@ pub(super) struct Registry {
     api: Api,
     saved: Saved,
     cache: Mutex<Cache>,
+    lists: Mutex<Lists>,
     lanes: [Arc<Semaphore>; LANES],
     spread: RandomState,
     /// The lanes of all other ids, and of schemas that have become old.
@@ -57,6 +62,7 @@ impl Registry {
             api,
             saved,
             cache: Mutex::default(),
+            lists: Mutex::default(),
             lanes: std::array::from_fn(|_| lane()),
             spread: RandomState::new(),
             implausible: lane(),
@@ -79,20 +85,31 @@ impl Registry {
 
     /// Returns the answer if it is known, and true if the caller must [refresh](Self::refresh) it.
     pub(super) fn cached(&self, question: &Question) -> Option<(Answer, bool)> {
+        if question.wanted != Wanted::Schema {
+            return Some((self.answer(question)?, false));
+        }
         let (mut cache, now) = (lock(&self.cache), Instant::now());
         *lock(&self.used_at) = now;
-        Some((cache.answer(question)?, cache.take_due(question.id, now)))
+        let key = cache.key(question);
+        Some((cache.answer(question)?, cache.take_due(&key, now)))
     }
 
-    pub(super) async fn refresh(self: Arc<Self>, id: u32) {
+    fn answer(&self, question: &Question) -> Option<Answer> {
+        match question.wanted {
+            Wanted::Schema => lock(&self.cache).answer(question),
+            _ => lock(&self.lists).answer(question),
+        }
+    }
+
+    pub(super) async fn refresh(self: Arc<Self>, question: Question) {
         let _turn = self.refreshing.acquire().await;
         // The problem shows a failure. The next use after another interval tries again.
-        _ = self.confirm(&Question { id, ..Question::default() }, None).await;
+        _ = self.confirm(&question, None).await;
     }
 
     pub(super) async fn probe(self: Arc<Self>) -> Result<(), String> {
         // No schema has the id 0.
-        self.api.schema(0).await.map(drop).map_err(|failure| self.explained(failure).text)
+        self.api.schema(&(0, String::new())).await.map(drop).map_err(|failure| self.explained(failure).text)
     }
 
     /// Waits for the answer, or else uses an old or a saved schema. A request that has begun continues, so that the retry finds its answer.
@@ -101,7 +118,7 @@ impl Registry {
         let patience = if is_silent { BRIEF } else { PATIENCE };
         let asked = async {
             let turn = self.lane(&question).acquire_owned().await;
-            if lock(&self.cache).answer(&question).is_some() {
+            if self.answer(&question).is_some() {
                 return Ok(());
             }
             let (registry, question) = (Arc::clone(&self), question.clone());
@@ -140,39 +157,78 @@ impl Registry {
         let _repeating = self.repeating.acquire().await;
         sleep(PAUSE).await;
         if !first? && !self.ask(question, true).await? {
-            lock(&self.cache).settle(question.id, asked_ms);
+            match question.wanted {
+                Wanted::Schema => lock(&self.cache).settle(question.id, asked_ms),
+                _ => lock(&self.lists).insert(question, Vec::new(), asked_ms),
+            }
         }
         Ok(())
     }
 
-    /// Asks once, and returns true for a "yes". Only the last "no" takes anything out of the cache.
+    /// Asks once, and returns true for a "yes". The last question names the subject, which finds contexts and aliases, and only its
+    /// "no" takes anything out of the cache.
     async fn ask(&self, question: &Question, is_last: bool) -> Result<bool, String> {
-        let id = question.id;
+        if question.wanted != Wanted::Schema {
+            return self.ask_for_ids(question).await;
+        }
+        let (id, former) = (question.id, lock(&self.cache).key(question));
+        let key = if is_last { (id, question.subject.clone().unwrap_or_default()) } else { former.clone() };
         // A cached schema is fetched too, because a registry that was reset gives its id to another one.
-        let asked = async {
-            let Some(schema) = self.api.schema(id).await? else { return Ok(None) };
-            Ok(self.api.subjects(id).await?.map(|subjects| (schema, subjects)))
-        };
-        let Some((schema, subjects)) = self.noted(id, asked.await)? else {
-            if is_last {
-                lock(&self.cache).forget(id);
-                self.saved.write(id, None);
+        let found = self.noted(id, self.api.schema(&key).await)?;
+        let is_yes = found.as_ref().is_some_and(|(_, subjects)| {
+            question.subject.as_ref().is_none_or(|subject| subjects.contains(subject))
+        });
+        match found.filter(|_| is_yes || key.1.is_empty()) {
+            Some((schema, subjects)) => {
+                self.saved.write(&key, schema.clone().ok().map(|source| (source, subjects.clone())).as_ref());
+                lock(&self.cache).insert(key, schema, subjects);
             }
-            return Ok(false);
-        };
-        let is_yes = question.subject.as_ref().is_none_or(|subject| subjects.contains(subject));
-        self.saved.write(id, schema.clone().ok().map(|source| (source, subjects.clone())).as_ref());
-        lock(&self.cache).insert(id, schema, subjects);
+            // What the first question has just returned still serves other subjects.
+            None if is_last && !lock(&self.cache).denies(&former, question) => {
+                lock(&self.cache).forget(&former);
+                self.saved.write::<(Source, BTreeSet<String>)>(&former, None);
+            }
+            None => {}
+        }
         Ok(is_yes)
     }
 
-    /// Returns `Some` if an old or a saved schema answers the question.
+    async fn ask_for_ids(&self, question: &Question) -> Result<bool, String> {
+        let (asked_ms, subject) = (now_ms(), question.subject.as_deref().unwrap_or_default());
+        let mut ids = match question.wanted {
+            Wanted::IdOfGuid(guid) => match self.noted(0, self.api.id_of_guid(guid).await)? {
+                Some(id) => vec![id],
+                None => return Ok(false),
+            },
+            Wanted::EarlierVersions => self.noted(question.id, self.api.versions(subject, true).await)?,
+            // Only a deployment asks, whose address may be mistyped.
+            _ => self.api.versions(subject, false).await.map_err(|failure| self.explained(failure).text)?,
+        };
+        // If a lagging server lacks the version, all others are earlier.
+        ids.drain(..ids.iter().position(|id| *id == question.id).map_or(0, |place| place + 1));
+        self.saved.write(&lists::key(question), lists::lasts(question, &ids).then_some(&ids));
+        lock(&self.lists).insert(question, ids, asked_ms);
+        Ok(true)
+    }
+
+    /// Returns `Some` if something old or saved answers the question.
     fn restore(&self, question: &Question) -> Option<()> {
-        if !lock(&self.cache).prolong(question.id) {
-            let (source, subjects) = self.saved.read(question.id)?;
-            lock(&self.cache).insert(question.id, Ok(source), subjects);
+        if question.wanted == Wanted::Schema {
+            for key in [question.subject.clone().unwrap_or_default(), String::new()]
+                .map(|scope| (question.id, scope))
+            {
+                if !lock(&self.cache).prolong(&key)
+                    && let Some((source, subjects)) = self.saved.read(&key)
+                {
+                    lock(&self.cache).insert(key, Ok(source), subjects);
+                }
+            }
+        } else {
+            let ids =
+                lock(&self.lists).of_any_age(question).or_else(|| self.saved.read(&lists::key(question)))?;
+            lock(&self.lists).insert(question, ids, now_ms());
         }
-        lock(&self.cache).answer(question).map(drop)
+        self.answer(question).map(drop)
     }
 
     fn failure_within(&self, time: Duration) -> Option<Failure> {

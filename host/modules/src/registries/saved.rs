@@ -1,14 +1,13 @@
 //! A file for each schema, which is read only while the registry does not answer. A missing or damaged one is ignored.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use verbatim_engine::Digest;
 
-use super::api::Source;
-
-type Content = (Source, BTreeSet<String>);
+use crate::registries::api::Key;
 
 pub(super) struct Saved(Option<PathBuf>);
 
@@ -17,16 +16,16 @@ impl Saved {
         Self(folder.map(|folder| folder.join(Digest::of(registry.as_bytes()).to_string())))
     }
 
-    pub(super) fn read(&self, id: u32) -> Option<Content> {
-        let bytes = fs::read(self.0.as_ref()?.join(id.to_string())).ok()?;
+    pub(super) fn read<T: DeserializeOwned>(&self, key: &Key) -> Option<T> {
+        let bytes = fs::read(self.0.as_ref()?.join(name(key))).ok()?;
         let (digest, json) = bytes.split_first_chunk()?;
         (Digest::of(json).as_bytes() == digest).then(|| serde_json::from_slice(json).ok())?
     }
 
-    /// Saves a schema with its subjects, or deletes it.
-    pub(super) fn write(&self, id: u32, content: Option<&Content>) {
-        let Some(folder) = self.0.as_ref().filter(|_| self.read(id).as_ref() != content) else { return };
-        let file = folder.join(id.to_string());
+    /// Saves an answer, or deletes it.
+    pub(super) fn write<T: DeserializeOwned + Serialize + PartialEq>(&self, key: &Key, content: Option<&T>) {
+        let Some(folder) = self.0.as_ref().filter(|_| self.read(key).as_ref() != content) else { return };
+        let file = folder.join(name(key));
         let written = content.map_or_else(
             || fs::remove_file(&file),
             |content| {
@@ -38,7 +37,11 @@ impl Saved {
             },
         );
         if let Err(error) = written {
-            tracing::warn!(id, %error, "cannot save a schema: after a restart, it is known only if the registry answers");
+            tracing::warn!(id = key.0, %error, "cannot save a schema: after a restart, it is known only if the registry answers");
         }
     }
+}
+
+fn name((id, scope): &Key) -> String {
+    if scope.is_empty() { id.to_string() } else { format!("{id}-{}", Digest::of(scope.as_bytes())) }
 }

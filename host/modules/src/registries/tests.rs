@@ -39,13 +39,21 @@ impl Mock {
     fn set(&self, id: u32, subject: &str, response: (u16, Value)) {
         lock(&self.responses).extend([
             (format!("/schemas/ids/{id}"), response),
-            (format!("/schemas/ids/{id}/versions"), (200, json!([{ "subject": subject }]))),
+            (format!("/schemas/ids/{id}/versions?deleted=true"), (200, json!([{ "subject": subject }]))),
         ]);
     }
 
+    fn put(&self, path: &str, body: Value) {
+        lock(&self.responses).insert(path.to_owned(), (200, body));
+    }
+
     async fn ask(&self, id: u32, subject: &str) -> Result<Answer, String> {
+        self.ask_for(Wanted::Schema, id, subject).await
+    }
+
+    async fn ask_for(&self, wanted: Wanted, id: u32, subject: &str) -> Result<Answer, String> {
         let (registry, subject) = (self.url.clone(), Some(subject.to_owned()));
-        let question = Question { registry, id, subject, since_ms: now_ms(), ..Question::default() };
+        let question = Question { registry, id, subject, wanted, since_ms: now_ms(), ..Question::default() };
         // The request continues if the machine is too busy for one wait.
         loop {
             match self.registries.fetch(question.clone()).await {
@@ -105,4 +113,62 @@ async fn a_failed_probe_raises_no_alert() {
     mock.set(0, "s", (401, Value::Null));
     assert!(mock.registries.probe(&mock.url).await.unwrap_err().contains("401"));
     assert!(mock.registries.problems().is_empty());
+}
+
+#[tokio::test]
+async fn each_context_has_its_own_ids_and_references() {
+    let mock = Mock::start();
+    mock.set(1, "other", (200, json!({ "schema": "default" })));
+    mock.put(
+        "/schemas/ids/1?subject=s",
+        json!({ "schema": "own", "references": [{ "name": "n", "subject": "part", "version": 1 }] }),
+    );
+    mock.put("/schemas/ids/1/versions?deleted=true&subject=s", json!([{ "subject": ":.prod:s" }]));
+    mock.put("/subjects/%3A.prod%3Apart/versions/1?deleted=true", json!({ "schema": "part" }));
+    let found = |text: &str, references| {
+        Ok(Answer::Found(Arc::new(contract::Schema::new(
+            contract::Format::Avro,
+            text.to_owned(),
+            references,
+        ))))
+    };
+    assert_eq!(mock.ask(1, "s").await, found("own", vec![("n".to_owned(), "part".to_owned())]));
+    assert_eq!(mock.ask(1, "third").await, Ok(Answer::OtherSubject));
+    assert_eq!(mock.ask(1, "other").await, found("default", Vec::new()));
+    // The address ends in the context.
+    mock.set(2, ":.prod:s", (200, json!({ "schema": "second" })));
+    assert_eq!(mock.ask(2, "s").await, found("second", Vec::new()));
+}
+
+#[tokio::test]
+async fn an_alias_and_a_deleted_version_count() {
+    let mock = Mock::start();
+    mock.set(1, "target", (200, json!({ "schema": "a" })));
+    mock.put("/config/alias", json!({ "alias": "target" }));
+    mock.put("/config/stranger", json!({ "alias": "elsewhere" }));
+    mock.put("/schemas/ids/1/subjects?deleted=true&subject=deleted", json!(["deleted"]));
+    for (subject, counts) in [("alias", true), ("deleted", true), ("stranger", false)] {
+        mock.put(&format!("/schemas/ids/1?subject={subject}"), json!({ "schema": "a" }));
+        mock.put(
+            &format!("/schemas/ids/1/versions?deleted=true&subject={subject}"),
+            json!([{ "subject": "target" }]),
+        );
+        assert_eq!(matches!(mock.ask(1, subject).await.unwrap(), Answer::Found(_)), counts, "{subject}");
+    }
+}
+
+#[tokio::test]
+async fn guids_and_earlier_versions_have_ids() {
+    let mock = Mock::start();
+    mock.put(
+        "/schemas/guids/00000000-0000-0000-0000-00000000000a/ids",
+        json!([{ "context": ".x", "id": 3 }, { "context": ".", "id": 4 }]),
+    );
+    mock.put("/subjects/s/versions?deleted=true", json!([1, 2, 3, 4]));
+    (1..=4).for_each(|version| {
+        mock.put(&format!("/subjects/s/versions/{version}?deleted=true"), json!({ "id": 10 - version }))
+    });
+    assert_eq!(mock.ask_for(Wanted::IdOfGuid(10), 0, "").await, Ok(Answer::Ids(vec![4])));
+    assert_eq!(mock.ask_for(Wanted::IdOfGuid(11), 0, "").await, Ok(Answer::Ids(Vec::new())));
+    assert_eq!(mock.ask_for(Wanted::EarlierVersions, 7, "s").await, Ok(Answer::Ids(vec![8, 9])));
 }

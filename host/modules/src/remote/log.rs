@@ -4,23 +4,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use verbatim_batch::{Codec, HEADER_LEN};
+use verbatim_batch::{Attributes, Codec, HEADER_LEN};
 use verbatim_client::cluster;
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, InflateError, Inflater, deflate};
 use verbatim_engine::contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
-use verbatim_engine::{Incoming, Partition, keys_of};
+use verbatim_engine::{Incoming, Inflated, Partition, keys_of};
 
 use super::rules::Rules;
 
 pub(crate) struct RemoteLog {
     rules: Arc<Rules>,
     partition: cluster::Partition,
+    client: Arc<str>,
     reading: BTreeMap<u32, Reading>,
+    /// The last compressed records and their content, because each rule reads them again.
+    last: Option<(Attributes, Bytes, Inflated)>,
 }
 
 /// How far the records of a batch have been read.
 enum Reading {
     Open(Box<Inflater>),
+    Rest(Inflated),
     /// The inflater is dropped, because a call may have thousands of batches.
     Ended {
         has_hidden_bytes: bool,
@@ -29,8 +33,30 @@ enum Reading {
 }
 
 impl RemoteLog {
-    pub(crate) fn new(rules: &Arc<Rules>, partition: &cluster::Partition) -> Self {
-        Self { rules: Arc::clone(rules), partition: partition.clone(), reading: BTreeMap::new() }
+    pub(crate) fn new(rules: &Arc<Rules>, partition: &cluster::Partition, client: &Arc<str>) -> Self {
+        Self {
+            rules: Arc::clone(rules),
+            partition: partition.clone(),
+            client: Arc::clone(client),
+            reading: BTreeMap::new(),
+            last: None,
+        }
+    }
+
+    fn whole(&mut self, batch: &Incoming) -> Result<Inflated, Unreadable> {
+        let (attributes, payload) =
+            (batch.facts.header.attributes, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+        if let Some((.., known)) = self.last.as_ref().filter(|last| last.0 == attributes && last.1 == payload)
+        {
+            return Ok(known.clone());
+        }
+        let mut inflater = inflater(batch)?;
+        let inflated = Inflated {
+            records: inflater.rest().map_err(unreadable)?,
+            has_hidden_bytes: inflater.has_hidden_bytes(),
+        };
+        self.last = Some((attributes, payload, inflated.clone()));
+        Ok(inflated)
     }
 }
 
@@ -53,23 +79,32 @@ impl Partition for RemoteLog {
     }
 
     fn records(&mut self, index: u32, batch: &Incoming, max: u32) -> Result<Vec<u8>, Unreadable> {
+        if !self.rules.rules.is_empty() && !self.reading.contains_key(&index) {
+            let whole = self.whole(batch).map_or_else(Reading::Failed, Reading::Rest);
+            self.reading.insert(index, whole);
+        }
         let open =
             || inflater(batch).map_or_else(Reading::Failed, |inflater| Reading::Open(Box::new(inflater)));
         let reading = self.reading.entry(index).or_insert_with(open);
-        let inflater = match reading {
-            Reading::Open(inflater) => inflater,
+        let max = usize::try_from(max).unwrap_or(usize::MAX);
+        let (piece, has_hidden_bytes) = match reading {
+            Reading::Open(inflater) => {
+                (inflater.next_piece(max).map_err(unreadable)?, inflater.has_hidden_bytes())
+            }
+            Reading::Rest(rest) => {
+                (rest.records.split_to(max.min(rest.records.len())), rest.has_hidden_bytes)
+            }
             Reading::Ended { .. } => return Ok(Vec::new()),
             Reading::Failed(error) => return Err(*error),
         };
-        let piece = inflater.next_piece(usize::try_from(max).unwrap_or(usize::MAX)).map_err(unreadable)?;
         if piece.is_empty() && max > 0 {
-            *reading = Reading::Ended { has_hidden_bytes: inflater.has_hidden_bytes() };
+            *reading = Reading::Ended { has_hidden_bytes };
         }
         Ok(piece.into())
     }
 
     fn inflated(&mut self, _: u32, batch: &Incoming) -> Result<Bytes, Unreadable> {
-        inflater(batch)?.rest().map_err(unreadable)
+        self.whole(batch).map(|inflated| inflated.records)
     }
 
     fn has_hidden_bytes(&mut self, index: u32, _: &Incoming) -> bool {
@@ -90,6 +125,10 @@ impl Partition for RemoteLog {
 
     fn keys(&mut self, module: &str) -> Vec<(String, String)> {
         keys_of(module, self.rules.properties.iter().filter(|(name, _)| self.rules.key(name).is_some()))
+    }
+
+    fn client(&mut self) -> String {
+        self.client.to_string()
     }
 
     fn topic(&mut self) -> Option<String> {

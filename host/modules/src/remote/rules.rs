@@ -145,6 +145,10 @@ impl Rules {
         (read, other.into_iter().map(|(name, _)| name).filter(|name| !is_of_rule(name)).collect())
     }
 
+    pub(crate) fn is_supported_by(&self, name: &str, stamp: Option<Stamp>) -> bool {
+        stamp.is_some() && lock(&self.supported_by).get(name) == stamp.as_ref()
+    }
+
     /// Checks that a judge's module judges such topics, and reads and accepts all keys. Otherwise, data that a key protects
     /// would be copied unchanged.
     pub(crate) fn check_module(
@@ -153,7 +157,7 @@ impl Rules {
         judge: &SlotJudge<impl Partition>,
     ) -> Result<(), String> {
         let (name, stamp) = (judge.slot().name(), judge.judged_by());
-        if stamp.is_some() && lock(&self.supported_by).get(name) == stamp.as_ref() {
+        if self.is_supported_by(name, stamp) {
             return Ok(());
         }
         let (described, is_rule) = (judge.describe(), modules.is_rule(name));

@@ -35,5 +35,6 @@ fn gateways_judge_the_first_record_of_a_new_topic() -> anyhow::Result<()> {
         direct.produce((GATEWAYS_TOPIC, 0), None, &BatchBuilder::new(0).record(record).build()?)?.error_code
             == 0
     );
+    fails(place.module("deploy id.wasm --watch --topics orders.past --dry-run"), "watch a module: old:9192")?;
     fails(place.module("deploy id.wasm --future-topics --topics later --dry-run"), "future topics: old:9192")
 }

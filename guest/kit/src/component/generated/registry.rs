@@ -131,6 +131,46 @@ pub mod verbatim {
                 }
             }
             impl ::core::error::Error for Missing {}
+            /// What the host does with a report.
+            #[repr(u8)]
+            #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+            pub enum Severity {
+                /// Only a deployment shows it. It shows the rule a value for each version of the topic's subject, which
+                /// ends right after the id.
+                Note,
+                /// It is a problem of the host, and raises an alert.
+                Problem,
+                /// In addition, the host ignores the verdict on this record, and the producer gets a retriable error.
+                Blocking,
+            }
+            impl ::core::fmt::Debug for Severity {
+                fn fmt(
+                    &self,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    match self {
+                        Severity::Note => f.debug_tuple("Severity::Note").finish(),
+                        Severity::Problem => f.debug_tuple("Severity::Problem").finish(),
+                        Severity::Blocking => {
+                            f.debug_tuple("Severity::Blocking").finish()
+                        }
+                    }
+                }
+            }
+            impl Severity {
+                #[doc(hidden)]
+                pub unsafe fn _lift(val: u8) -> Severity {
+                    if !cfg!(debug_assertions) {
+                        return unsafe { ::core::mem::transmute(val) };
+                    }
+                    match val {
+                        0 => Severity::Note,
+                        1 => Severity::Problem,
+                        2 => Severity::Blocking,
+                        _ => panic!("invalid enum discriminant"),
+                    }
+                }
+            }
             #[allow(unused_unsafe, clippy::all)]
             /// Returns the name of the topic whose records are being judged.
             #[allow(async_fn_in_trait)]
@@ -149,7 +189,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:registry/schemas@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "topic"]
                         fn wit_import1(_: *mut u8);
@@ -187,7 +227,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:registry/schemas@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "fingerprint"]
                         fn wit_import1(_: i32, _: *mut u8);
@@ -261,7 +301,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:registry/schemas@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "get"]
                         fn wit_import1(_: i32, _: *mut u8);
@@ -405,7 +445,7 @@ pub mod verbatim {
                     let len0 = vec0.len();
                     let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:registry/schemas@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "has-subject"]
                         fn wit_import2(_: i32, _: *mut u8, _: usize, _: *mut u8);
@@ -468,6 +508,201 @@ pub mod verbatim {
                         _ => _rt::invalid_enum_discriminant(),
                     };
                     result10
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns the id of the schema with this GUID, which is given as its high and its low 64 bits.
+            #[allow(async_fn_in_trait)]
+            pub fn id_of_guid(high: u64, low: u64) -> Result<u32, Missing> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 4 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 4
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "id-of-guid"]
+                        fn wit_import1(_: i64, _: i64, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: i64, _: i64, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(_rt::as_i64(&high), _rt::as_i64(&low), ptr0);
+                    let l2 = i32::from(*ptr0.add(0).cast::<u8>());
+                    let result9 = match l2 {
+                        0 => {
+                            let e = {
+                                let l3 = *ptr0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<i32>();
+                                l3 as u32
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l4 = i32::from(
+                                    *ptr0.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                );
+                                let v8 = match l4 {
+                                    0 => Missing::Unknown,
+                                    1 => {
+                                        let e8 = {
+                                            let l5 = *ptr0
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l6 = *ptr0
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len7 = l6;
+                                            let bytes7 = _rt::Vec::from_raw_parts(
+                                                l5.cast(),
+                                                len7,
+                                                len7,
+                                            );
+                                            _rt::string_lift(bytes7)
+                                        };
+                                        Missing::Unusable(e8)
+                                    }
+                                    n => {
+                                        debug_assert_eq!(n, 2, "invalid enum discriminant");
+                                        Missing::Pending
+                                    }
+                                };
+                                v8
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result9
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Returns the ids of the subject's versions before the one with this id, the latest first.
+            #[allow(async_fn_in_trait)]
+            pub fn earlier_versions(
+                id: u32,
+                subject: &str,
+            ) -> Result<_rt::Vec<u32>, Missing> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 4 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 4
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = subject;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "earlier-versions"]
+                        fn wit_import2(_: i32, _: *mut u8, _: usize, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import2(
+                        _: i32,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import2(_rt::as_i32(&id), ptr0.cast_mut(), len0, ptr1);
+                    let l3 = i32::from(*ptr1.add(0).cast::<u8>());
+                    let result12 = match l3 {
+                        0 => {
+                            let e = {
+                                let l4 = *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l5 = *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len6 = l5;
+                                <_ as From<
+                                    _rt::Vec<_>,
+                                >>::from(_rt::Vec::from_raw_parts(l4.cast(), len6, len6))
+                            };
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l7 = i32::from(
+                                    *ptr1.add(::core::mem::size_of::<*const u8>()).cast::<u8>(),
+                                );
+                                let v11 = match l7 {
+                                    0 => Missing::Unknown,
+                                    1 => {
+                                        let e11 = {
+                                            let l8 = *ptr1
+                                                .add(2 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<*mut u8>();
+                                            let l9 = *ptr1
+                                                .add(3 * ::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len10 = l9;
+                                            let bytes10 = _rt::Vec::from_raw_parts(
+                                                l8.cast(),
+                                                len10,
+                                                len10,
+                                            );
+                                            _rt::string_lift(bytes10)
+                                        };
+                                        Missing::Unusable(e11)
+                                    }
+                                    n => {
+                                        debug_assert_eq!(n, 2, "invalid enum discriminant");
+                                        Missing::Pending
+                                    }
+                                };
+                                v11
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result12
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Tells the operator what is wrong with a schema or with the rule's keys, and what to do about it. The
+            /// text must not contain data of a record.
+            #[allow(async_fn_in_trait)]
+            pub fn report(severity: Severity, text: &str) -> () {
+                unsafe {
+                    let vec0 = text;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "verbatim:registry/schemas@1.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "report"]
+                        fn wit_import1(_: i32, _: *mut u8, _: usize);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: i32, _: *mut u8, _: usize) {
+                        unreachable!()
+                    }
+                    wit_import1(severity.clone() as i32, ptr0.cast_mut(), len0);
                 }
             }
         }
@@ -571,6 +806,29 @@ mod _rt {
             val != 0
         }
     }
+    pub fn as_i64<T: AsI64>(t: T) -> i64 {
+        t.as_i64()
+    }
+    pub trait AsI64 {
+        fn as_i64(self) -> i64;
+    }
+    impl<'a, T: Copy + AsI64> AsI64 for &'a T {
+        fn as_i64(self) -> i64 {
+            (*self).as_i64()
+        }
+    }
+    impl AsI64 for i64 {
+        #[inline]
+        fn as_i64(self) -> i64 {
+            self as i64
+        }
+    }
+    impl AsI64 for u64 {
+        #[inline]
+        fn as_i64(self) -> i64 {
+            self as i64
+        }
+    }
     extern crate alloc as alloc_crate;
     pub use alloc_crate::alloc;
 }
@@ -581,19 +839,23 @@ mod _rt {
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 534] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xf7\x02\x01A\x02\x01\
-A\x02\x01B\x14\x01m\x03\x04avro\x08protobuf\x0bjson-schema\x04\0\x06format\x03\0\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 690] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x93\x04\x01A\x02\x01\
+A\x02\x01B\x1f\x01m\x03\x04avro\x08protobuf\x0bjson-schema\x04\0\x06format\x03\0\
 \0\x01r\x02\x04names\x04texts\x04\0\x09reference\x03\0\x02\x01p\x03\x01r\x03\x06\
 format\x01\x04texts\x0areferences\x04\x04\0\x06schema\x03\0\x05\x01q\x03\x07unkn\
-own\0\0\x08unusable\x01s\0\x07pending\0\0\x04\0\x07missing\x03\0\x07\x01@\0\0s\x04\
-\0\x05topic\x01\x09\x01j\x01w\x01\x08\x01@\x01\x02idy\0\x0a\x04\0\x0bfingerprint\
-\x01\x0b\x01j\x01\x06\x01\x08\x01@\x01\x02idy\0\x0c\x04\0\x03get\x01\x0d\x01j\x01\
-\x7f\x01\x08\x01@\x02\x02idy\x07subjects\0\x0e\x04\0\x0bhas-subject\x01\x0f\x03\0\
-\x1fverbatim:registry/schemas@1.0.0\x05\0\x04\05verbatim:kit/registry-with-all-o\
-f-its-exports-removed\x04\0\x0b.\x01\0(registry-with-all-of-its-exports-removed\x03\
-\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.254.2\x10wit-\
-bindgen-rust\x060.60.0";
+own\0\0\x08unusable\x01s\0\x07pending\0\0\x04\0\x07missing\x03\0\x07\x01m\x03\x04\
+note\x07problem\x08blocking\x04\0\x08severity\x03\0\x09\x01@\0\0s\x04\0\x05topic\
+\x01\x0b\x01j\x01w\x01\x08\x01@\x01\x02idy\0\x0c\x04\0\x0bfingerprint\x01\x0d\x01\
+j\x01\x06\x01\x08\x01@\x01\x02idy\0\x0e\x04\0\x03get\x01\x0f\x01j\x01\x7f\x01\x08\
+\x01@\x02\x02idy\x07subjects\0\x10\x04\0\x0bhas-subject\x01\x11\x01j\x01y\x01\x08\
+\x01@\x02\x04highw\x03loww\0\x12\x04\0\x0aid-of-guid\x01\x13\x01py\x01j\x01\x14\x01\
+\x08\x01@\x02\x02idy\x07subjects\0\x15\x04\0\x10earlier-versions\x01\x16\x01@\x02\
+\x08severity\x0a\x04texts\x01\0\x04\0\x06report\x01\x17\x03\0\x1fverbatim:regist\
+ry/schemas@1.1.0\x05\0\x04\05verbatim:kit/registry-with-all-of-its-exports-remov\
+ed\x04\0\x0b.\x01\0(registry-with-all-of-its-exports-removed\x03\0\0\0G\x09produ\
+cers\x01\x0cprocessed-by\x02\x0dwit-component\x070.254.2\x10wit-bindgen-rust\x06\
+0.60.0";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

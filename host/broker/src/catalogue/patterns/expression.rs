@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use regex::Regex;
 use serde::{Deserialize, Serialize};
 use verbatim_protocol::names::is_topic_name;
+use verbatim_protocol::pattern::{Pattern, anchored};
 
 /// A regular expression for whole names. One that spells out a name, such as `orders.eu`, matches only this name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub struct Expression {
 #[derive(Clone, Debug)]
 enum Matcher {
     Name(String),
-    Regex(Regex),
+    Pattern(Pattern),
 }
 
 impl Expression {
@@ -29,7 +29,7 @@ impl Expression {
     pub fn matches(&self, topic: &str) -> bool {
         match &self.matcher {
             Matcher::Name(name) => name == topic,
-            Matcher::Regex(regex) => regex.is_match(topic),
+            Matcher::Pattern(pattern) => pattern.matches(topic),
         }
     }
 
@@ -65,9 +65,10 @@ impl Expression {
 
     /// Returns the expression that is probably meant by one such as `orders-*`.
     pub fn as_glob(&self) -> Option<String> {
-        let is_simple = self.text.chars().all(|char| is_literal(char) || matches!(char, '.' | '*'));
-        let repeats_letter = self.text.split('*').rev().skip(1).any(|before| before.ends_with(is_literal));
-        (is_simple && repeats_letter).then(|| self.text.replace(".*", "*").replace('*', ".*"))
+        match &self.matcher {
+            Matcher::Pattern(pattern) if !self.text.contains('?') => pattern.as_glob(),
+            _ => None,
+        }
     }
 }
 
@@ -88,9 +89,9 @@ impl TryFrom<String> for Expression {
         if is_topic_name(&name) && has_dots_of_a_name(&text) {
             return Ok(Self { text, matcher: Matcher::Name(name) });
         }
-        match Regex::new(&format!("^(?:{text})$")) {
+        match anchored(&text) {
             Ok(regex) if !text.contains(char::is_control) => {
-                Ok(Self { text, matcher: Matcher::Regex(regex) })
+                Ok(Self { text, matcher: Matcher::Pattern(Pattern::as_given(&regex)) })
             }
             _ => Err(format!(
                 "a pattern must be a regular expression without comments and control characters, pattern=`{}`",
@@ -184,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_glob_is_recognized() {
-        assert_eq!(parse("a.*.b-*").as_glob().as_deref(), Some("a.*.b-.*"));
+        assert_eq!(parse("a.*.b-*").as_glob().as_deref(), Some(r"a.*\.b-.*"));
         assert!(["a.*", "a", "a[0-9]*"].iter().all(|text| parse(text).as_glob().is_none()));
     }
 }

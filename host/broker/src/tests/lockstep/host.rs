@@ -197,7 +197,15 @@ impl Host {
     ) -> bool {
         let (answer, answered) = oneshot::channel();
         let until = Instant::now() + TIMEOUT;
-        let submission = Submission { id: self.id(), request, entries, batches, response: answer, until };
+        let submission = Submission {
+            id: self.id(),
+            client: String::new(),
+            request,
+            entries,
+            batches,
+            response: answer,
+            until,
+        };
         let pending = self.worker().produce(submission, Instant::now());
         let (end, is_accepted) = (pending.end, pending.outcome.is_done());
         self.pending.push(pending);

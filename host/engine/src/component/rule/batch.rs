@@ -1,7 +1,7 @@
 //! Shows the records of a batch to a rule, and builds the batch that results from its verdicts.
 
 use bytes::Bytes;
-use verbatim_batch::{BatchBuilder, Codec, HEADER_LEN, Header, NewRecord, Record, Records, TimestampType};
+use verbatim_batch::{BatchBuilder, Codec, Header, NewRecord, Record, Records, TimestampType};
 use verbatim_contract::{Reason, Refusal, Unreadable};
 
 use super::super::bindings::rule::exports::verbatim::produce::record_path::{
@@ -11,8 +11,9 @@ use super::super::store::bounded;
 use super::live::Live;
 use crate::hidden::{POLICY_VIOLATION, may_not_compress};
 use crate::registry::Awaited;
-use crate::review::{MAX_REFUSED_RECORDS, RefusedRecord};
+use crate::review::{MAX_REFUSED_RECORDS, RefusedRecord, by_offset, unchanged};
 use crate::rewrite::{MAX_REWRITTEN_LEN, NotRewritten, Rewritten, sealed, too_large};
+use crate::watch::{Findings, Outcome, without_data};
 use crate::{Call, Denied, Failure, Incoming, MAX_PIECE_LEN, Partition, Placed};
 
 /// Kafka's error code for a record that a broker does not accept.
@@ -31,6 +32,8 @@ pub(super) struct Review<'a> {
     /// The offset delta of the record on which the rule has trapped.
     pub(super) trapped_on: Option<i32>,
     pub(super) awaited: Option<Awaited>,
+    /// The name and the counts of a rule that is only watched.
+    pub(super) watched: Option<(&'a str, &'a mut Findings)>,
 }
 
 /// The effect of a verdict.
@@ -50,26 +53,26 @@ impl<'a> Review<'a> {
     ) -> Self {
         let received = usize::try_from(call.len_bytes()).unwrap_or(usize::MAX);
         let room = received.saturating_mul(2).saturating_add(MAX_REWRITTEN_LEN);
-        Self { live, call, partition, refused, room, trapped_on: None, awaited: None }
+        Self { live, call, partition, refused, room, trapped_on: None, awaited: None, watched: None }
     }
 
     /// Returns the batch to store.
     pub(super) fn batch(&mut self, index: u32, batch: &Incoming) -> Result<Placed, Denied> {
         let header = batch.facts.header;
-        let placed = |header: Header, payload| Placed {
-            index,
-            header,
-            head: header.to_bytes(),
-            payload,
-            received: None,
-        };
-        let unchanged = placed(header, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+        let unchanged = unchanged(index, batch);
         if header.attributes.is_control() {
             return Ok(unchanged);
         }
-        let plain = self.live.pause(|| read(index, batch, self.partition))?;
-        let changed = self.records(index, &header, &plain)?;
         let is_compressed = header.attributes.codec() != Ok(Codec::None);
+        let plain = if is_compressed {
+            self.live.pause(|| read(index, batch, self.partition))?
+        } else {
+            unchanged.payload.clone()
+        };
+        if self.watched.is_some() {
+            return self.watch(index, &header, &plain).map(|()| unchanged);
+        }
+        let changed = self.records(index, &header, &plain)?;
         if changed.is_none() && !(is_compressed && self.partition.has_hidden_bytes(index, batch)) {
             return Ok(unchanged);
         }
@@ -80,7 +83,36 @@ impl<'a> Review<'a> {
         let rewritten = self.live.pause(|| Rewritten::of(index, batch, &plain, records, self.partition))?;
         let len = rewritten.payload().len();
         self.room = self.room.checked_sub(len).ok_or_else(|| too_large(index, Some(len)))?;
-        Ok(placed(sealed(rewritten.header(), rewritten.payload()), rewritten.payload().clone()))
+        let header = sealed(rewritten.header(), rewritten.payload());
+        Ok(Placed { header, head: header.to_bytes(), payload: rewritten.payload().clone(), ..unchanged })
+    }
+
+    /// Counts the verdicts on all records of a batch.
+    fn watch(&mut self, index: u32, header: &Header, plain: &[u8]) -> Result<(), Denied> {
+        let (mut lacking, described) = (None, self.watched.as_ref().map_or("", |(described, _)| described));
+        for (record, (_, bytes)) in Records::new(plain, header.record_count).zip(by_offset(plain)) {
+            let record = record.map_err(|error| malformed(index, &error))?;
+            let verdict = self.ask(&record, timestamp(header, &record), bytes.len())?;
+            let (awaited, blocking) = (self.live.take_awaited(), self.live.take_blocking());
+            let effect = blocking.map_or_else(
+                || self.effect(verdict, &record, bytes),
+                |text| Effect::Refuses(STORAGE_ERROR, text),
+            );
+            let (outcome, reason) = match effect {
+                _ if awaited.is_some() => (Outcome::Skip, "its schema had not been fetched yet".to_owned()),
+                Effect::Keeps => (Outcome::Accept, String::new()),
+                Effect::Replaces(new) => {
+                    (if new.is_empty() { Outcome::Drop } else { Outcome::Change }, String::new())
+                }
+                Effect::Refuses(_, message) => (Outcome::Refuse, without_data(described, &message, bytes)),
+            };
+            if let Some((_, findings)) = &mut self.watched {
+                findings.count(outcome, reason, 1);
+            }
+            lacking = lacking.or(awaited);
+        }
+        lacking.into_iter().for_each(Awaited::prefetch);
+        Ok(())
     }
 
     /// Judges the records of a batch. Returns those to store, unless they are the same.
@@ -97,8 +129,14 @@ impl<'a> Review<'a> {
                 if code.is_some() {
                     break;
                 }
-                let text = format!("the schema with id {} has not been fetched yet", awaited.question.id);
+                let text = format!("{} has not been fetched yet", awaited.question);
                 self.awaited = Some(awaited);
+                return Err(Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text)));
+            }
+            if let Some(text) = self.live.take_blocking().filter(|_| verdict.is_ok()) {
+                if code.is_some() {
+                    break;
+                }
                 return Err(Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text)));
             }
             if matches!(verdict, Err(Failure::Trap { .. })) {
@@ -190,13 +228,11 @@ impl From<NotRewritten> for Denied {
 
 /// Reads all records of a batch in pieces, which lets the partition find hidden bytes and a shadow run repeat the call.
 fn read(index: u32, batch: &Incoming, partition: &mut dyn Partition) -> Result<Bytes, Denied> {
-    if batch.facts.header.attributes.codec() == Ok(Codec::None) {
-        return Ok(batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
-    }
     let mut plain = Vec::new();
     loop {
         match partition.records(index, batch, MAX_PIECE_LEN) {
             Ok(piece) if piece.is_empty() => return Ok(plain.into()),
+            Ok(piece) if plain.is_empty() => plain = piece,
             Ok(piece) => plain.extend(piece),
             Err(Unreadable::TooLarge) => {
                 let text = format!("batch {index}: its records decompress to more than the host's limit");

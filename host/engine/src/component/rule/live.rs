@@ -83,9 +83,14 @@ impl Live {
         self.record_path.call_judge(&mut self.store, record, timestamp).map_err(|error| self.failure(&error))
     }
 
-    /// Offers a registry for the records that follow, or none.
-    pub(super) fn offer(&mut self, lookups: Option<Lookups>) {
-        self.store.data_mut().lookups = lookups;
+    /// Offers a registry for the records that follow, or none. Returns the previous one.
+    pub(super) fn offer(&mut self, lookups: Option<Lookups>) -> Option<Lookups> {
+        std::mem::replace(&mut self.store.data_mut().lookups, lookups)
+    }
+
+    /// Returns the problem that has kept the rule from judging the last record.
+    pub(super) fn take_blocking(&mut self) -> Option<String> {
+        self.store.data_mut().lookups.as_mut()?.blocking.take()
     }
 
     /// Returns the answer that the rule has lacked for the last record.

@@ -52,7 +52,8 @@ impl<'a> Forwarder<'a> {
             false => LookedUp::new(),
         };
         sent.first_batches = self.translate_producers(&eras, &mut request, &mut refused).await?;
-        let judged = produce::judge(self.shared, &eras, rules, request, frame.version, refused).await;
+        let unjudged = Judged::new(request, frame.version, Arc::clone(&self.watched_as), rules, refused);
+        let judged = produce::judge(self.shared, &eras, unjudged).await;
         let mut judged = judged.map_err(Closed::because)?;
         self.unforwarded.withhold(&mut judged);
         self.send_write(frame, &head, judged, &leaders, sent).await
