@@ -74,6 +74,8 @@ const SHARED: &[&str] = &[
     "guest/contract/src",
     "guest/kit/Cargo.toml",
     "guest/kit/src",
+    "guest/paths/Cargo.toml",
+    "guest/paths/src",
     "guest/policy/Cargo.toml",
     "guest/policy/src",
     "wit",

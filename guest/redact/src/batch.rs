@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
+use field_paths::{DEPTH_MAX, NotJson};
 use verbatim_kit::batch::{ControlKey, Record, RecordHeader, RecordHeaders, Records};
 use verbatim_kit::{Batch, Fault, Reason, Refusal, RisingOffsets, malformed_records, refuse, reserve_within};
 
 use crate::BATCH_BYTES_MAX;
-use crate::json::NotJson;
-use crate::paths::DEPTH_MAX;
 use crate::rules::{Fate, INVALID_JSON, JSON_MASK, MASK, Rules, Value};
 
 /// Kafka's error code for an invalid record.

@@ -1,22 +1,17 @@
 //! Finds fields of a JSON text by their paths. The text is not parsed into values, so everything that is not
 //! masked stays unchanged: numbers, escapes, blanks and the order of members.
-//!
-//! The text is read once, from front to back, without building a tree of its values: a value may be as large
-//! as a module's memory allows, and its writer controls the content. The text must be valid JSON (RFC 8259)
-//! with at most [`DEPTH_MAX`] levels. The prefix of a schema registry may precede it.
+//! The prefix of a schema registry may precede the text.
 
 use std::ops::Range;
 
-use crate::paths::{DEPTH_MAX, Paths, Way};
+use field_paths::{NotJson, Place, scan};
+
+use crate::paths::{Paths, Way};
 
 /// The first byte of the prefix that a schema registry's serializers write. It cannot begin a JSON text. Four
 /// bytes with the schema's id follow it.
 const SCHEMA_MAGIC: u8 = 0;
 const SCHEMA_PREFIX_LEN: usize = 5;
-
-/// The error for a text that is not JSON or is nested too deeply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NotJson;
 
 /// Reports the position in `value` of each field that matches one of the paths `masked`, in the order of the
 /// text. If matching fields are nested, only the outer one is reported. Returns true if a field matches one
@@ -39,14 +34,14 @@ pub(crate) fn find(
     }
     let start = if value.first() == Some(&SCHEMA_MAGIC) { SCHEMA_PREFIX_LEN } else { 0 };
     let text = value.get(start..).and_then(|text| std::str::from_utf8(text).ok()).ok_or(NotJson)?;
-    let on_field = |field: Range<usize>| {
-        on_field(field.start.saturating_add(start)..field.end.saturating_add(start));
-    };
-    let mut scan =
-        Scan { text, bytes: text.as_bytes(), at: 0, is_dropped: false, unescaped: String::new(), on_field };
-    scan.value(here, 0)?;
-    scan.blanks();
-    if scan.at == text.len() { Ok(scan.is_dropped) } else { Err(NotJson) }
+    let mut is_dropped = false;
+    scan(text, here, |here, field| {
+        is_dropped |= here.dropped.is_field();
+        if here.masked.is_field() {
+            on_field(field.start.saturating_add(start)..field.end.saturating_add(start));
+        }
+    })?;
+    Ok(is_dropped)
 }
 
 /// The paths that match the steps to the current value, for each kind of path.
@@ -58,244 +53,29 @@ struct Here<'p> {
 
 impl<'p> Here<'p> {
     fn behind(self, step: impl Fn(Way<'p>) -> Way<'p>) -> Self {
-        Self { dropped: step(self.dropped), masked: step(self.masked) }
+        let masked = if self.masked.is_field() { Way::default() } else { step(self.masked) };
+        Self { dropped: step(self.dropped), masked }
     }
 }
 
-/// The state of the scanner.
-struct Scan<'a, F> {
-    text: &'a str,
-    bytes: &'a [u8],
-    at: usize,
-    is_dropped: bool,
-    /// A member's name with its escapes decoded. The buffer is shared by all members.
-    unescaped: String,
-    on_field: F,
-}
-
-impl<F: FnMut(Range<usize>)> Scan<'_, F> {
-    fn value(&mut self, here: Here<'_>, depth: usize) -> Result<(), NotJson> {
-        self.blanks();
-        let start = self.at;
-        self.is_dropped |= here.dropped.is_field();
-        let is_masked = here.masked.is_field();
-        let below = if is_masked { Here { masked: Way::default(), ..here } } else { here };
-        match self.next()? {
-            b'{' => self.object(below, depth)?,
-            b'[' => self.array(below, depth)?,
-            b'"' => drop(self.string()?),
-            b't' => self.word(b"rue")?,
-            b'f' => self.word(b"alse")?,
-            b'n' => self.word(b"ull")?,
-            b'-' => {
-                let first = self.next()?;
-                self.number(first)?;
-            }
-            first => self.number(first)?,
-        }
-        if is_masked {
-            (self.on_field)(start..self.at);
-        }
-        Ok(())
+impl Place for Here<'_> {
+    fn member(self, name: &str) -> Self {
+        self.behind(|way| way.member(name))
     }
 
-    fn object(&mut self, here: Here<'_>, depth: usize) -> Result<(), NotJson> {
-        let inside = deeper(depth)?;
-        self.blanks();
-        if self.take(b'}') {
-            return Ok(());
-        }
-        loop {
-            self.blanks();
-            self.expect(b'"')?;
-            let start = self.at;
-            let has_escapes = self.string()?;
-            let name = self.text.get(start..self.at.saturating_sub(1)).unwrap_or_default();
-            let below = if has_escapes {
-                self.unescaped.clear();
-                // A lone surrogate cannot occur in a path's name.
-                let name = unescape(name, &mut self.unescaped).map_or("", |()| self.unescaped.as_str());
-                here.behind(|way| way.member(name))
-            } else {
-                here.behind(|way| way.member(name))
-            };
-            self.blanks();
-            self.expect(b':')?;
-            self.value(below, inside)?;
-            self.blanks();
-            match self.next()? {
-                b',' => {}
-                b'}' => return Ok(()),
-                _ => return Err(NotJson),
-            }
-        }
+    fn element(self) -> Self {
+        self.behind(Way::element)
     }
-
-    fn array(&mut self, here: Here<'_>, depth: usize) -> Result<(), NotJson> {
-        let inside = deeper(depth)?;
-        let below = here.behind(Way::element);
-        self.blanks();
-        if self.take(b']') {
-            return Ok(());
-        }
-        loop {
-            self.value(below, inside)?;
-            self.blanks();
-            match self.next()? {
-                b',' => {}
-                b']' => return Ok(()),
-                _ => return Err(NotJson),
-            }
-        }
-    }
-
-    /// Reads the rest of a string after its first quote. Returns true if it contains escapes.
-    fn string(&mut self) -> Result<bool, NotJson> {
-        let mut has_escapes = false;
-        loop {
-            let rest = self.bytes.get(self.at..).unwrap_or_default();
-            let plain = rest.iter().take_while(|byte| **byte > 0x1F && !matches!(byte, b'"' | b'\\')).count();
-            self.at = self.at.saturating_add(plain);
-            match self.next()? {
-                b'"' => return Ok(has_escapes),
-                b'\\' => self.escape()?,
-                _ => return Err(NotJson),
-            }
-            has_escapes = true;
-        }
-    }
-
-    /// Reads the rest of an escape after its backslash.
-    fn escape(&mut self) -> Result<(), NotJson> {
-        match self.next()? {
-            b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => Ok(()),
-            b'u' => {
-                (0..4).try_for_each(|_| if self.next()?.is_ascii_hexdigit() { Ok(()) } else { Err(NotJson) })
-            }
-            _ => Err(NotJson),
-        }
-    }
-
-    /// Reads the rest of a number. `first` must be its first digit.
-    fn number(&mut self, first: u8) -> Result<(), NotJson> {
-        match first {
-            b'0' => {}
-            b'1'..=b'9' => self.digits(),
-            _ => return Err(NotJson),
-        }
-        if matches!(self.peek(), Some(b'.' | b'e' | b'E')) { self.fraction() } else { Ok(()) }
-    }
-
-    /// Reads the optional parts after a number's integer digits: fraction and exponent.
-    fn fraction(&mut self) -> Result<(), NotJson> {
-        if self.take(b'.') {
-            self.some_digits()?;
-        }
-        if self.take(b'e') || self.take(b'E') {
-            let _sign = self.take(b'+') || self.take(b'-');
-            self.some_digits()?;
-        }
-        Ok(())
-    }
-
-    fn some_digits(&mut self) -> Result<(), NotJson> {
-        let start = self.at;
-        self.digits();
-        if self.at > start { Ok(()) } else { Err(NotJson) }
-    }
-
-    fn digits(&mut self) {
-        while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at = self.at.saturating_add(1);
-        }
-    }
-
-    fn word(&mut self, rest: &[u8]) -> Result<(), NotJson> {
-        rest.iter().try_for_each(|byte| self.expect(*byte))
-    }
-
-    fn blanks(&mut self) {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at = self.at.saturating_add(1);
-        }
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
-    }
-
-    fn next(&mut self) -> Result<u8, NotJson> {
-        let byte = self.peek().ok_or(NotJson)?;
-        self.at = self.at.saturating_add(1);
-        Ok(byte)
-    }
-
-    fn take(&mut self, wanted: u8) -> bool {
-        let is_there = self.peek() == Some(wanted);
-        self.at = self.at.saturating_add(usize::from(is_there));
-        is_there
-    }
-
-    fn expect(&mut self, wanted: u8) -> Result<(), NotJson> {
-        if self.take(wanted) { Ok(()) } else { Err(NotJson) }
-    }
-}
-
-fn deeper(depth: usize) -> Result<usize, NotJson> {
-    depth.checked_add(1).filter(|depth| *depth <= DEPTH_MAX).ok_or(NotJson)
-}
-
-/// Decodes the escapes of a quoted text and appends the result to `name`. `None` if the text contains a lone
-/// surrogate, which is not a character.
-fn unescape(quoted: &str, name: &mut String) -> Option<()> {
-    let mut rest = quoted;
-    while let Some((plain, escape)) = rest.split_once('\\') {
-        name.push_str(plain);
-        let mut chars = escape.chars();
-        let char = match chars.next()? {
-            'b' => '\u{8}',
-            'f' => '\u{c}',
-            'n' => '\n',
-            'r' => '\r',
-            't' => '\t',
-            'u' => {
-                let first = unit(&mut chars)?;
-                let second = if is_high(first) {
-                    chars = chars.as_str().strip_prefix("\\u")?.chars();
-                    Some(unit(&mut chars)?)
-                } else {
-                    None
-                };
-                char::decode_utf16([first].into_iter().chain(second)).next()?.ok()?
-            }
-            other => other,
-        };
-        name.push(char);
-        rest = chars.as_str();
-    }
-    name.push_str(rest);
-    Some(())
-}
-
-/// Returns true if a UTF-16 unit is the first half of a surrogate pair.
-fn is_high(unit: u16) -> bool {
-    (0xD800..0xDC00).contains(&unit)
-}
-
-/// Parses a UTF-16 unit from four hexadecimal digits.
-fn unit(chars: &mut std::str::Chars<'_>) -> Option<u16> {
-    let digits = chars.by_ref().take(4).filter_map(|digit| digit.to_digit(16));
-    u16::try_from(digits.fold(0, |unit, digit| unit << 4 | digit)).ok()
 }
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 mod tests {
+    use field_paths::{DEPTH_MAX, Path, Step};
     use proptest::prelude::*;
     use serde_json::Value;
 
     use super::*;
-    use crate::paths::{Path, Step};
 
     fn paths(texts: &[&str]) -> Paths {
         Paths::new(texts.iter().map(|text| Path::parse(text).unwrap()).collect())

@@ -3,12 +3,13 @@
 use std::fmt::Display;
 use std::ops::Range;
 
+use field_paths::{NotJson, Path};
 use verbatim_kit::batch::{Record, RecordHeader};
 use verbatim_kit::{Reason, Refusal, refuse};
 
-use crate::json::{self, NotJson};
+use crate::json;
 use crate::names::Names;
-use crate::paths::{PATHS_MAX, Path, Paths};
+use crate::paths::{PATHS_MAX, Paths};
 
 /// The replacement for a masked value.
 pub(crate) const MASK: &[u8] = b"***";
