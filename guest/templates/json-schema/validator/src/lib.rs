@@ -2,6 +2,8 @@
 //!
 //! Each error is a sentence without its subject, such as `is invalid at "/type": ...`.
 
+mod backtracking;
+mod java;
 mod message;
 mod pattern;
 mod strict;
@@ -17,9 +19,13 @@ use jsonschema::{
 };
 use serde_json::Value;
 
+pub use crate::backtracking::{counted, states};
 pub use crate::message::shortened;
 use crate::message::{explained, hide_alternatives};
-pub use crate::pattern::{Pattern, repair_patterns};
+pub use crate::pattern::{Pattern, repair_patterns, rewrite_patterns};
+
+/// The limit for the memory that an automaton allocates while it matches.
+const DFA_BYTES: usize = 256 << 10;
 
 /// The options of the library jsonschema.
 pub type Options = ValidationOptions<'static, Arc<dyn Retrieve>, JsonText>;
@@ -36,7 +42,7 @@ impl Retrieve for Documents {
 
 /// Returns options whose patterns match in linear time, unlike those of the default engine.
 pub fn options() -> Options {
-    let patterns = PatternOptions::regex().dfa_size_limit(256 << 10);
+    let patterns = PatternOptions::regex().dfa_size_limit(DFA_BYTES);
     jsonschema::options_for().with_pattern_options(patterns).with_pattern_cache(PatternCache::new())
 }
 
@@ -64,10 +70,15 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// Compiles a schema.
+    /// Compiles a schema. Patterns with look-around or a backreference get a backtracking engine, whatever the options say.
     pub fn new(mut schema: Value, mut others: Documents, options: &Options) -> Result<Self, String> {
         let all = [&mut schema].into_iter().chain(others.0.values_mut());
         let patterns: Vec<Pattern> = all.flat_map(repair_patterns).collect();
+        let mut options = options.clone();
+        if patterns.iter().any(Pattern::backtracks) {
+            // This engine hands all other patterns to the linear one.
+            options = options.with_pattern_options(PatternOptions::fancy_regex().dfa_size_limit(DFA_BYTES));
+        }
         let build = |schema: &Value, others| options.clone().with_retriever(others).build(schema);
         let exact = build(&schema, others.clone()).map_err(|error| flaw(&error, &patterns))?;
         let mut changed = false;
@@ -78,9 +89,14 @@ impl Schema {
         Ok(Self { exact, brief })
     }
 
+    /// Returns true if a value satisfies the schema.
+    pub fn is_valid(&self, json: &JsonTextDocument<'_>) -> bool {
+        self.exact.is_valid(json.root())
+    }
+
     /// Returns the place and the constraint of the first error.
     pub fn validate(&self, json: &JsonTextDocument<'_>) -> Result<(), String> {
-        if self.exact.is_valid(json.root()) {
+        if self.is_valid(json) {
             return Ok(());
         }
         let error = self.brief.as_ref().and_then(|brief| brief.validate(json.root()).err());
@@ -91,7 +107,8 @@ impl Schema {
 /// Says why the library refuses a schema.
 fn flaw(error: &ValidationError<'_>, patterns: &[Pattern]) -> String {
     let place = error.instance_path().as_str();
-    let unparsed = || patterns.iter().find_map(|pattern| pattern.parse().err());
+    let unparsed =
+        || patterns.iter().find_map(|pattern| pattern.parse().err().filter(|_| !pattern.backtracks()));
     let foreign = || patterns.iter().find_map(|pattern| pattern.foreign_syntax(place));
     let invalid = || format!("is invalid at \"{place}\": {error}");
     match error.kind() {

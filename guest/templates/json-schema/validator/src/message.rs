@@ -44,16 +44,39 @@ pub(crate) fn hide_alternatives(schema: &mut Value, draft: Draft) -> bool {
         if !members.get(keyword).is_some_and(Value::is_array) {
             continue;
         }
-        let original = json!({ keyword: members.remove(keyword) });
+        let alternatives = members.remove(keyword).unwrap_or_default();
         // Old drafts have no `if`. Newer ones need it, because `unevaluatedProperties` does not look into `not`.
-        let condition = match draft {
-            Draft::Draft4 | Draft::Draft6 => json!({ "not": { HIDDEN: keyword, "not": original } }),
-            _ => json!({ "if": original, "else": { "not": { HIDDEN: keyword } } }),
-        };
+        let has_if = !matches!(draft, Draft::Draft4 | Draft::Draft6);
+        let condition = optional(&alternatives, has_if).unwrap_or_else(|| {
+            let original = json!({ keyword: alternatives });
+            if has_if {
+                json!({ "if": original, "else": { "not": { HIDDEN: keyword } } })
+            } else {
+                json!({ "not": { HIDDEN: keyword, "not": original } })
+            }
+        });
         if let Value::Array(all) = members.entry("allOf").or_insert(json!([])) {
             all.push(condition);
         }
         changed = true;
     }
     changed
+}
+
+/// Turns a choice between null and one other type into a condition that fails with the error of that type.
+fn optional(alternatives: &Value, has_if: bool) -> Option<Value> {
+    let is = |schema: &Value, name: &str| schema.get("type").is_some_and(|kind| kind == name);
+    let (nothing, other) = match alternatives.as_array()?.as_slice() {
+        [nothing, other] | [other, nothing] if is(nothing, "null") => (nothing, other),
+        _ => return None,
+    };
+    if has_if {
+        // Without these keywords, null can match both alternatives.
+        return other.get("type").or(other.get("$ref")).map(|_| json!({ "if": nothing, "else": other }));
+    }
+    let kind =
+        ["array", "object"].into_iter().find(|kind| is(other, kind) && other.get("allOf").is_none())?;
+    let mut widened = other.as_object()?.clone();
+    widened.insert("type".to_owned(), json!([kind, "null"]));
+    Some(widened.into())
 }

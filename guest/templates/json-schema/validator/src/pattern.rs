@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::message::shortened;
 use crate::strict::strict;
+use crate::{backtracking, java};
 
 /// A value of `pattern`, or a name in `patternProperties`.
 pub struct Pattern {
@@ -15,14 +16,19 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Returns the meaning of the pattern, or says what is wrong with it.
+    /// Returns the meaning of the pattern, or says why no automaton can match it.
     pub fn parse(&self) -> Result<Hir, String> {
         parse(&self.text).map_err(|flaw| unusable(&self.place, &flaw))
     }
 
+    /// Returns true if the pattern has look-around or a backreference, and no flaw.
+    pub(crate) fn backtracks(&self) -> bool {
+        backtracking::marked(&self.text).is_some()
+    }
+
     /// Returns an error if the pattern is within this place, and has syntax that old drafts do not allow.
     pub(crate) fn foreign_syntax(&self, within: &str) -> Option<String> {
-        let flaw = r"it has syntax that ECMA-262 lacks, such as `(?i)`, `\A`, `\z` or `*+`";
+        let flaw = "it has syntax that ECMA-262 lacks, such as `(?x)` or `*+`";
         (self.place.starts_with(within) && !is_valid_ecma_regex(&self.text))
             .then(|| unusable(&self.place, flaw))
     }
@@ -64,6 +70,9 @@ fn has_backreference(text: &str) -> bool {
 
 /// Returns the pattern in a form that the library accepts, if there is one.
 fn repaired(text: &str) -> String {
+    if let Some(translated) = java::translated(text).filter(|translated| is_valid_ecma_regex(translated)) {
+        return translated;
+    }
     let strict = strict(text);
     // The library accepts `\<` and `\>`, but takes them for the borders of a word.
     if strict == text || text.contains(r"\<") || text.contains(r"\>") {
@@ -76,18 +85,23 @@ fn repaired(text: &str) -> String {
 
 /// Repairs all patterns of a schema, and returns them.
 pub fn repair_patterns(schema: &mut Value) -> Vec<Pattern> {
-    let mut finder = Finder::default();
+    rewrite_patterns(schema, &mut |text| text)
+}
+
+/// Repairs all patterns of a schema, replaces each by the result of `rewrite`, and returns them.
+pub fn rewrite_patterns(schema: &mut Value, rewrite: &mut dyn FnMut(String) -> String) -> Vec<Pattern> {
+    let mut finder = Finder { rewrite, place: String::new(), found: Vec::new() };
     finder.schema(schema);
     finder.found
 }
 
-#[derive(Default)]
-struct Finder {
+struct Finder<'a> {
+    rewrite: &'a mut dyn FnMut(String) -> String,
     place: String,
     found: Vec<Pattern>,
 }
 
-impl Finder {
+impl Finder<'_> {
     fn schema(&mut self, schema: &mut Value) {
         match schema {
             Value::Array(items) => {
@@ -136,7 +150,7 @@ impl Finder {
     }
 
     fn pattern(&mut self, text: &str) -> String {
-        let text = repaired(text);
+        let text = (self.rewrite)(repaired(text));
         self.found.push(Pattern { place: shortened(&self.place), text: text.clone() });
         text
     }

@@ -2,17 +2,22 @@
 
 /// Returns a pattern with the same meaning, without needless escapes, and with those that are missing.
 pub(crate) fn strict(pattern: &str) -> String {
-    let (mut rest, mut out) = (pattern, String::new());
-    while let Some(first) = rest.chars().next() {
-        if first == '[' {
-            class(&mut rest, &mut out);
+    pieces(pattern).collect()
+}
+
+/// Returns the classes, counts, escapes and other characters of a pattern, each in the strict syntax.
+pub(crate) fn pieces(mut rest: &str) -> impl Iterator<Item = String> {
+    std::iter::from_fn(move || {
+        let mut piece = String::new();
+        if rest.chars().next()? == '[' {
+            class(&mut rest, &mut piece);
         } else if let Some(len) = quantifier(rest) {
-            out.push_str(take(&mut rest, len));
+            piece.push_str(take(&mut rest, len));
         } else {
-            out.push_str(&atom(&mut rest, "{}]"));
+            piece = atom(&mut rest, "{}]");
         }
-    }
-    out
+        Some(piece)
+    })
 }
 
 /// Returns the length of a `{1}`, `{1,}` or `{1,2}` at the beginning.
