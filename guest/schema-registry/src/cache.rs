@@ -1,65 +1,74 @@
-//! Keeps compiled schemas, and failures to compile, within a fixed share of the module's memory.
+//! Keeps what was used most recently, within a fixed share of the module's memory.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use verbatim_kit::registry::{self, Missing};
-
-use crate::schema::Schema;
-
-/// The rest of the module's 256 MiB is for compiling one schema, or for checking one record.
-const MAX_WEIGHT: usize = 96 << 20;
 /// Limits the number of entries, among which an eviction searches.
-const MIN_WEIGHT: usize = 32 << 10;
+const MAX_ENTRIES: usize = 3 << 10;
 
-/// A schema, or the reason why it is unusable.
-type Compiled = Rc<Result<Schema, String>>;
-
-struct Entry {
-    compiled: Compiled,
+struct Entry<V> {
+    value: Rc<V>,
     /// An upper estimate of its bytes.
     weight: usize,
     last_use: u64,
 }
 
-#[derive(Default)]
-struct Cache {
-    entries: BTreeMap<u64, Entry>,
-    weight: usize,
-    uses: u64,
+pub(crate) struct Cache<K, V> {
+    entries: RefCell<BTreeMap<K, Entry<V>>>,
+    max_weight: usize,
+    weight: Cell<usize>,
+    uses: Cell<u64>,
 }
 
-thread_local! {
-    static CACHE: RefCell<Cache> = RefCell::default();
-}
+impl<K: Clone + Ord, V> Cache<K, V> {
+    pub(crate) const fn new(max_weight: usize) -> Self {
+        Self { entries: RefCell::new(BTreeMap::new()), max_weight, weight: Cell::new(0), uses: Cell::new(0) }
+    }
 
-/// Returns the schema with this fingerprint. Compiles the result of `get` if it is not in the cache.
-pub(crate) fn compiled(
-    fingerprint: u64,
-    get: impl FnOnce() -> Result<registry::Schema, Missing>,
-) -> Result<Compiled, Missing> {
-    CACHE.with_borrow_mut(|cache| {
-        cache.uses += 1;
-        if let Some(entry) = cache.entries.get_mut(&fingerprint) {
-            entry.last_use = cache.uses;
-            return Ok(Rc::clone(&entry.compiled));
-        }
-        let compiled = Rc::new(Schema::new(&get()?));
-        cache.insert(fingerprint, Rc::clone(&compiled));
-        Ok(compiled)
-    })
-}
+    pub(crate) fn get(&self, key: &K) -> Option<Rc<V>> {
+        self.entries.borrow_mut().get_mut(key).map(|entry| {
+            entry.last_use = self.now();
+            Rc::clone(&entry.value)
+        })
+    }
 
-impl Cache {
-    fn insert(&mut self, fingerprint: u64, compiled: Compiled) {
-        let weight = MIN_WEIGHT + compiled.as_ref().as_ref().map_or(0, Schema::weight);
-        self.weight += weight;
-        while self.weight > MAX_WEIGHT
-            && let Some((&oldest, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.last_use)
+    pub(crate) fn insert(&self, key: K, value: V, weight: usize) -> Rc<V> {
+        let (mut entries, value) = (self.entries.borrow_mut(), Rc::new(value));
+        let weight = weight + self.max_weight / MAX_ENTRIES;
+        let mut total = self.weight.get() + weight - entries.remove(&key).map_or(0, |entry| entry.weight);
+        while total > self.max_weight
+            && let Some(oldest) =
+                entries.iter().min_by_key(|(_, entry)| entry.last_use).map(|(key, _)| key.clone())
         {
-            self.weight -= self.entries.remove(&oldest).map_or(0, |entry| entry.weight);
+            total -= entries.remove(&oldest).map_or(0, |entry| entry.weight);
         }
-        self.entries.insert(fingerprint, Entry { compiled, weight, last_use: self.uses });
+        self.weight.set(total);
+        entries.insert(key, Entry { value: Rc::clone(&value), weight, last_use: self.now() });
+        value
+    }
+
+    fn now(&self) -> u64 {
+        self.uses.replace(self.uses.get() + 1)
+    }
+}
+
+/// The answers of one kind during a request. A producer chooses the questions, so at most `MAX` are kept.
+pub(crate) struct Answers<K, V, const MAX: usize = 1024>(RefCell<BTreeMap<K, V>>);
+
+impl<K: Ord, V: Clone, const MAX: usize> Answers<K, V, MAX> {
+    pub(crate) fn new() -> Self {
+        Self(RefCell::default())
+    }
+
+    pub(crate) fn get(&self, question: K, ask: impl FnOnce() -> V) -> V {
+        if let Some(answer) = self.0.borrow().get(&question) {
+            return answer.clone();
+        }
+        let (answer, mut all) = (ask(), self.0.borrow_mut());
+        if all.len() >= MAX {
+            all.clear();
+        }
+        all.entry(question).or_insert(answer).clone()
     }
 }

@@ -15,7 +15,8 @@ impl Strategy {
     /// Reads the simple or fully qualified name of a Java class, which is the value of this key.
     pub(crate) fn new(key: &str, class: &str) -> Result<Self, String> {
         match class.strip_prefix(PACKAGE).unwrap_or(class) {
-            "TopicNameStrategy" => Ok(Self::Topic),
+            // Without an association in the registry, the second falls back to the first.
+            "TopicNameStrategy" | "AssociatedNameStrategy" => Ok(Self::Topic),
             "RecordNameStrategy" => Ok(Self::Record),
             "TopicRecordNameStrategy" => Ok(Self::TopicRecord),
             _ => Err(format!(

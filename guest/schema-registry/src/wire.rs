@@ -1,4 +1,4 @@
-//! What the formats share: the check of a record's name, a reader of binary data, and the place of a fault.
+//! What the formats share: the type of a record, reading and writing binary data, and the place of a fault.
 
 use std::fmt::Display;
 
@@ -7,8 +7,21 @@ use json_validator::shortened;
 /// The limit for a full name in a schema. Names are copied for each type that they contain.
 pub(crate) const MAX_NAME_BYTES: usize = 512;
 
-/// Checks the name of a record, if it has one, against the subjects of its schema.
-pub(crate) type Admits<'a> = &'a dyn Fn(Option<&str>) -> Result<(), String>;
+/// The limit for a key or value, which leaves most of the module's memory to the schemas.
+pub(crate) const MAX_BYTES: usize = 16 << 20;
+
+/// A type that a whole key or value can have: a branch of Avro's union, a Protobuf message, or else the schema.
+#[derive(Clone, Copy)]
+pub(crate) struct Root<'a> {
+    /// Distinguishes the roots of a schema.
+    pub(crate) index: usize,
+    /// The node of the schema's shape at which paths begin.
+    pub(crate) node: usize,
+    pub(crate) name: Option<&'a str>,
+}
+
+/// The type of a key or value, another one that it could have, and its data.
+pub(crate) type Selected<'a> = (Root<'a>, Option<Root<'a>>, &'a [u8]);
 
 /// What is wrong with binary data, and where. It is one pointer, so that results stay in registers.
 pub(crate) struct Fault(Box<(&'static str, Vec<String>)>);
@@ -53,6 +66,18 @@ fn is_ascii(bytes: &[u8]) -> bool {
     rest.iter().fold(bits, |bits, &byte| bits | u64::from(byte)) & word([0x80; 8]) == 0
 }
 
+/// Encodes what [`Reader::varint`] reads.
+pub(crate) fn varint(number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    prost::encoding::encode_varint(number, &mut bytes);
+    bytes
+}
+
+/// Encodes what [`Reader::zigzag`] reads.
+pub(crate) fn zigzag(number: i64) -> Vec<u8> {
+    varint(((number << 1) ^ (number >> 63)).cast_unsigned())
+}
+
 /// The bytes that have not been read yet.
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
@@ -63,11 +88,16 @@ impl<'a> Reader<'a> {
         taken.ok_or_else(|| Fault::new(TRUNCATED))
     }
 
+    /// Returns what has been read since these bytes were left.
+    pub(crate) fn since(&self, start: &'a [u8]) -> &'a [u8] {
+        start.get(..start.len().saturating_sub(self.0.len())).unwrap_or_default()
+    }
+
     /// Reads UTF-8 of this length.
     #[inline]
-    pub(crate) fn text(&mut self, len: u64) -> Result<(), Fault> {
+    pub(crate) fn text(&mut self, len: u64) -> Result<&'a [u8], Fault> {
         let bytes = self.take(len)?;
-        require(is_ascii(bytes) || str::from_utf8(bytes).is_ok(), "a string is not UTF-8")
+        require(is_ascii(bytes) || str::from_utf8(bytes).is_ok(), "a string is not UTF-8").map(|()| bytes)
     }
 
     /// Reads an unsigned integer that has seven bits in each byte.

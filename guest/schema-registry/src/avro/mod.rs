@@ -1,47 +1,55 @@
-//! Avro's binary encoding. The library parses schemas, and a walk over the bytes checks records without building values.
+//! Avro's binary encoding. One walk over the bytes checks and masks a record without building values.
 
 mod layout;
 mod parse;
+mod replacement;
+mod types;
 mod walk;
 
 use verbatim_kit::registry;
 
 use self::layout::{Layout, Type};
-use crate::wire::{Admits, Reader};
+pub(crate) use self::types::Types;
+use crate::mask::output::Output;
+use crate::mask::plan::Plan;
+use crate::wire::{Fault, Reader, Root};
 
-pub(crate) struct Avro {
-    layout: Layout,
-    /// The record name of the schema or, for a union, of each of its branches.
-    names: Vec<String>,
-}
+pub(crate) struct Avro(Layout);
 
 impl Avro {
     pub(crate) fn new(source: &registry::Schema) -> Result<Self, String> {
-        let (references, root) = parse::parse(source)?;
-        let names = match &root {
-            apache_avro::Schema::Union(union) => union.variants().iter().map(parse::name).collect(),
-            other => vec![parse::name(other)],
-        };
-        Ok(Self { layout: Layout::new(&references, &root)?, names })
+        parse::parse(source).map(Self)
     }
 
     pub(crate) fn weight(&self) -> usize {
-        self.layout.weight + self.names.iter().map(|name| 64 + name.len()).sum::<usize>()
+        self.0.weight
     }
 
-    pub(crate) fn validate(&self, payload: &[u8], admits: Admits<'_>) -> Result<(), String> {
-        let branch = match self.layout.root {
-            Type::Union(_) => Reader(payload).zigzag().ok().and_then(|index| usize::try_from(index).ok()),
-            _ => Some(0),
-        };
-        // Without a branch, the walk fails.
-        if let Some(name) = branch.and_then(|branch| self.names.get(branch)) {
-            admits(Some(name))?;
-        }
-        match self.layout.root {
-            // The serializers write these without a length.
-            Type::Bytes => Ok(()),
-            _ => walk::walk(&self.layout, payload).map_err(|fault| fault.explained("Avro")),
-        }
+    /// Returns a branch of the schema. One that is not a union has only the first.
+    pub(crate) fn root(&self, branch: usize) -> Option<Root<'_>> {
+        self.0.names.get(branch).map(|name| Root { index: branch, node: 0, name: Some(name) })
     }
+
+    pub(crate) fn select(&self, data: &[u8]) -> Result<Root<'_>, String> {
+        let branch = if matches!(self.0.root, Type::Union(_)) {
+            Reader(data).zigzag().map_err(explained)?
+        } else {
+            0
+        };
+        let root = usize::try_from(branch).ok().and_then(|branch| self.root(branch));
+        root.ok_or_else(|| explained(Fault::new(walk::NO_BRANCH)))
+    }
+
+    pub(crate) fn validate(&self, data: &[u8]) -> Result<(), String> {
+        walk::walk(&self.0, data, &[], None).map_err(explained)
+    }
+
+    /// Validates the data, and appends it masked.
+    pub(crate) fn mask(&self, plan: &Plan, data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+        walk::walk(&self.0, data, &plan.actions, Some(Output::new(data, out))).map_err(explained)
+    }
+}
+
+fn explained(fault: Fault) -> String {
+    fault.explained("Avro")
 }

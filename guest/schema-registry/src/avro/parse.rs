@@ -1,115 +1,158 @@
-//! Parses a schema as leniently as a registry does: names and defaults do not affect the encoding.
+//! Reads a schema as leniently as a registry does. apache-avro refuses names, defaults and references that Java accepts.
 
-use apache_avro::validator::{self, EnumSymbolNameValidator, RecordFieldNameValidator};
-use apache_avro::validator::{SchemaNameValidator, SchemaNamespaceValidator};
-use apache_avro::{AvroResult, Schema};
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+use serde_json::Value;
 use verbatim_kit::registry;
 
+use super::layout::{Field, Layout, Logical, Record, Type};
+use crate::tokens::tokens;
 use crate::wire::MAX_NAME_BYTES;
 
-/// The attributes that determine the encoding.
-const ESSENTIAL: [&str; 8] = ["fields", "items", "name", "namespace", "size", "symbols", "type", "values"];
-/// The library copies each part of a schema for each record around it.
-const MAX_COPIES: usize = 200_000;
-
-/// Returns the parsed references and the schema itself.
-pub(super) fn parse(source: &registry::Schema) -> Result<(Vec<Schema>, Schema), String> {
-    allow_all_names();
-    let texts = source.references.iter().map(|(_, text)| text).chain([&source.text]);
-    let (mut fields, mut copies) = (Vec::new(), 0);
-    for (index, text) in texts.enumerate() {
-        let mut schema = json_validator::read_schema(text)?;
-        reduce(&mut schema, 2, &mut copies)?;
-        let mut field = json!({ "name": index.to_string() });
-        field.as_object_mut().map(|field| field.insert("type".into(), schema));
-        fields.push(field);
+pub(super) fn parse(source: &registry::Schema) -> Result<Layout, String> {
+    let (mut parser, mut root) = (Parser::default(), (Type::Null, Vec::new()));
+    // Each schema sees all types of those before it.
+    for text in source.references.iter().map(|(_, text)| text).chain([&source.text]) {
+        let without_comments = || json_validator::read_schema(&tokens(text).collect::<Vec<_>>().join(" "));
+        let schema = json_validator::read_schema(text).or_else(|error| without_comments().or(Err(error)))?;
+        root = parser.schema(&schema, "").map_err(|flaw| format!("is not valid Avro: {flaw}"))?;
+        parser.weight += 16 * text.len();
     }
-    // As fields of one record, the schemas are parsed in order, and each sees all types of those before it.
-    let all = [("type", "record".into()), ("name", "(all)".into()), ("fields", Value::Array(fields))];
-    let mut schemas = match Schema::parse(Value::from_iter(all)) {
-        Ok(Schema::Record(all)) => all.fields.into_iter().map(|field| field.schema).collect(),
-        Ok(_) => Vec::new(),
-        Err(error) => return Err(format!("is not valid Avro: {error}")),
-    };
-    let root = schemas.pop().ok_or("is not valid Avro")?;
-    Ok((schemas, root))
+    Ok(Layout { root: root.0, names: root.1, records: parser.records, weight: parser.weight })
 }
 
-/// Returns the name that serializers use for the subject: the full name, or else that of the type.
-pub(super) fn name(schema: &Schema) -> String {
-    let unnamed = match schema {
-        Schema::Null => "null",
-        Schema::Boolean => "boolean",
-        Schema::Int => "int",
-        Schema::Long => "long",
-        Schema::Float => "float",
-        Schema::Double => "double",
-        Schema::Bytes => "bytes",
-        Schema::String => "string",
-        Schema::Array(_) => "array",
-        _ => "map",
-    };
-    schema.name().map_or_else(|| unnamed.to_owned(), |name| name.fullname(None))
+/// A type with its name or, for a union, the names of its branches.
+type Parsed = Result<(Type, Vec<String>), String>;
+
+#[derive(Default)]
+struct Parser {
+    named: BTreeMap<String, Type>,
+    records: Vec<Record>,
+    weight: usize,
 }
 
-/// Removes all other attributes, and checks the limits. `records` is the number of copies of this part.
-fn reduce(part: &mut Value, records: usize, copies: &mut usize) -> Result<(), String> {
-    *copies += records;
-    if *copies > MAX_COPIES {
-        return Err("has too many fields for its depth".to_owned());
-    }
-    match part {
-        Value::String(name) if name.len() > MAX_NAME_BYTES => {
-            Err(format!("has a name of more than {MAX_NAME_BYTES} bytes"))
-        }
-        Value::Array(items) => items.iter_mut().try_for_each(|item| reduce(item, records, copies)),
-        Value::Object(members) => {
-            members.retain(|attribute, _| ESSENTIAL.contains(&attribute.as_str()));
-            let is_record = members.contains_key("fields");
-            // An error of a protocol is encoded as a record.
-            if let Some(kind) = members.get_mut("type").filter(|kind| is_record && *kind == "error") {
-                *kind = "record".into();
+impl Parser {
+    fn schema(&mut self, schema: &Value, namespace: &str) -> Parsed {
+        let kind = match schema.get("type").unwrap_or(schema) {
+            Value::String(kind) => kind.as_str(),
+            Value::Array(branches) => return self.union(branches, namespace),
+            _ => return self.schema(attribute(schema, "type", Some)?, namespace),
+        };
+        let mut inner =
+            |name| self.schema(attribute(schema, name, Some)?, namespace).map(|(inner, _)| inner.into());
+        let logical = logical(schema).unwrap_or(Logical::None);
+        let encoding = match kind {
+            "null" => Type::Null,
+            "boolean" => Type::Boolean,
+            "int" => Type::Int(logical),
+            "long" => Type::Long(logical),
+            "float" => Type::Float,
+            "double" => Type::Double,
+            "bytes" => Type::Bytes(logical),
+            "string" => Type::String(logical),
+            "array" if schema.is_object() => Type::Array(inner("items")?),
+            "map" if schema.is_object() => Type::Map(inner("values")?),
+            "record" | "error" | "enum" | "fixed" if schema.is_object() => {
+                return self.define(kind, schema, namespace);
             }
-            members
-                .values_mut()
-                .try_for_each(|member| reduce(member, records + usize::from(is_record), copies))
+            name => return self.resolve(name, namespace),
+        };
+        Ok((encoding, vec![kind.to_owned()]))
+    }
+
+    fn union(&mut self, branches: &[Value], namespace: &str) -> Parsed {
+        let (encodings, names): (Vec<_>, Vec<_>) =
+            branches.iter().map(|branch| self.schema(branch, namespace)).collect::<Result<_, _>>()?;
+        if encodings.iter().any(|branch| matches!(branch, Type::Union(_))) {
+            return Err("a union contains a union".to_owned());
         }
-        _ => Ok(()),
+        Ok((Type::Union(encodings.into()), names.into_iter().flatten().collect()))
+    }
+
+    /// Finds a type in this namespace or, as Java does, among those without one.
+    fn resolve(&mut self, name: &str, namespace: &str) -> Parsed {
+        let found = self.named.get_key_value(&full_name(name, namespace)?).or(self.named.get_key_value(name));
+        let (name, encoding) = found.ok_or_else(|| format!("it lacks the type {name}"))?;
+        self.weight += name.len();
+        Ok((encoding.clone(), vec![name.clone()]))
+    }
+
+    fn define(&mut self, kind: &str, schema: &Value, namespace: &str) -> Parsed {
+        let namespace = schema.get("namespace").and_then(Value::as_str).unwrap_or(namespace);
+        let name = full_name(attribute(schema, "name", Value::as_str)?, namespace)?;
+        let encoding = match kind {
+            "enum" => {
+                let symbols = attribute(schema, "symbols", Value::as_array)?;
+                let default = symbols.iter().position(|symbol| Some(symbol) == schema.get("default"));
+                Type::Enum(texts(symbols).into(), default.unwrap_or(0))
+            }
+            "fixed" => match attribute(schema, "size", Value::as_u64)? {
+                0 => Type::Empty,
+                size => Type::Fixed(size, logical(schema).unwrap_or(Logical::None)),
+            },
+            _ => self.record(&name, attribute(schema, "fields", Value::as_array)?)?,
+        };
+        self.weight += 2 * name.len();
+        self.named.insert(name.clone(), encoding.clone());
+        Ok((encoding, vec![name]))
+    }
+
+    fn record(&mut self, name: &str, declared: &[Value]) -> Result<Type, String> {
+        // Its fields can refer to it.
+        let index = self.records.len();
+        self.records.push(Record { name: name.to_owned(), fields: Vec::new() });
+        self.named.insert(name.to_owned(), Type::Record(index));
+        let (namespace, _) = name.rsplit_once('.').unwrap_or_default();
+        let mut encoding = Type::Empty;
+        for field in declared {
+            let field = Field {
+                name: limited(attribute(field, "name", Value::as_str)?)?.to_owned(),
+                aliases: field.get("aliases").and_then(Value::as_array).map_or(Vec::new(), |all| texts(all)),
+                encoding: self.schema(attribute(field, "type", Some)?, namespace)?.0,
+            };
+            if let Some(record) = self.records.get_mut(index).filter(|_| !field.encoding.is_empty()) {
+                record.fields.push(field);
+                encoding = Type::Record(index);
+            }
+        }
+        Ok(encoding)
     }
 }
 
-/// Registries hold names that the specification forbids, such as a namespace with a dash.
-struct AnyName;
-
-fn allow_all_names() {
-    // Only the first call has an effect.
-    let _ = validator::set_schema_name_validator(Box::new(AnyName));
-    let _ = validator::set_schema_namespace_validator(Box::new(AnyName));
-    let _ = validator::set_enum_symbol_name_validator(Box::new(AnyName));
-    let _ = validator::set_record_field_name_validator(Box::new(AnyName));
+fn attribute<'a, T>(schema: &'a Value, name: &str, read: fn(&'a Value) -> Option<T>) -> Result<T, String> {
+    schema.get(name).and_then(read).ok_or_else(|| format!("`{name}` is missing or has a wrong type"))
 }
 
-impl SchemaNameValidator for AnyName {
-    fn validate(&self, full_name: &str) -> AvroResult<usize> {
-        Ok(full_name.rfind('.').map_or(0, |dot| dot + 1))
+fn texts(list: &[Value]) -> Vec<String> {
+    list.iter().map(|text| text.as_str().unwrap_or_default().to_owned()).collect()
+}
+
+fn limited(name: &str) -> Result<&str, String> {
+    if name.len() > MAX_NAME_BYTES {
+        Err(format!("a name has more than {MAX_NAME_BYTES} bytes"))
+    } else {
+        Ok(name)
     }
 }
 
-impl SchemaNamespaceValidator for AnyName {
-    fn validate(&self, _: &str) -> AvroResult<()> {
-        Ok(())
-    }
+fn full_name(name: &str, namespace: &str) -> Result<String, String> {
+    Ok(match limited(name)?.rsplit_once('.').unwrap_or((limited(namespace)?, name)) {
+        ("", name) => name.to_owned(),
+        (namespace, name) => format!("{namespace}.{name}"),
+    })
 }
 
-impl EnumSymbolNameValidator for AnyName {
-    fn validate(&self, _: &str) -> AvroResult<()> {
-        Ok(())
-    }
-}
-
-impl RecordFieldNameValidator for AnyName {
-    fn validate(&self, _: &str) -> AvroResult<()> {
-        Ok(())
-    }
+fn logical(schema: &Value) -> Option<Logical> {
+    let number = |name| u16::try_from(schema.get(name)?.as_u64()?).ok();
+    Some(match schema.get("logicalType")?.as_str()? {
+        "uuid" => Logical::Uuid,
+        "decimal" => Logical::Decimal {
+            precision: number("precision").unwrap_or(u16::MAX),
+            scale: number("scale").unwrap_or(0),
+        },
+        "big-decimal" => Logical::BigDecimal,
+        "time-millis" => Logical::Time(1_000),
+        "time-micros" => Logical::Time(1_000_000),
+        _ => Logical::None,
+    })
 }

@@ -101,7 +101,7 @@ impl<'a> Graph<'a> {
 }
 
 /// Returns the schemas in a keyword and, if it applies them, the levels by which it descends into the value.
-fn subschemas<'a>(keyword: &str, value: &'a Value) -> (Vec<&'a Value>, Option<usize>) {
+pub(super) fn subschemas<'a>(keyword: &str, value: &'a Value) -> (Vec<&'a Value>, Option<usize>) {
     let named = || value.as_object().into_iter().flat_map(|members| members.values()).collect();
     let listed = || value.as_array().map_or_else(|| vec![value], |items| items.iter().collect());
     match keyword {

@@ -1,22 +1,30 @@
 //! JSON Schema, with the validator of the rule `json-schema`.
 
+mod candidates;
 mod depth;
+mod plan;
 mod references;
+mod repair;
+mod samples;
+mod source;
+mod types;
 mod weight;
 
 use json_validator::Schema;
 use jsonschema::json::{Array as _, JsonTextNode, Node as _, Object as _};
-use jsonschema::{Draft, Registry, uri};
 use serde_json::Value;
 use verbatim_kit::registry;
 
-use self::references::References;
-use crate::wire::{Admits, MAX_NAME_BYTES};
+pub(crate) use self::plan::Plan;
+use self::source::Source;
+pub(crate) use self::types::Types;
+use crate::mask::keys::Set;
+use crate::wire::{MAX_NAME_BYTES, Root};
 
 /// Checking a value can take up to 100 times the memory of its text.
 const MAX_BYTES: usize = 1 << 20;
-/// The URI that the library gives a schema without `$id`.
-const ANONYMOUS: &str = "json-schema:///";
+/// The limit for the masked copies of one value that are validated.
+const MAX_ATTEMPTS: usize = 8;
 
 pub(crate) struct Json {
     schema: Schema,
@@ -27,42 +35,28 @@ pub(crate) struct Json {
 }
 
 impl Json {
-    pub(crate) fn new(source: &registry::Schema) -> Result<Self, String> {
-        let mut root = read(&source.text)?;
-        // A registry's default differs from the library's.
-        let draft = Draft::Draft7.detect(&root);
-        let (references, mut weight) = (References::new(&source.references), weight::Weight::default());
-        weight.add(&mut root)?;
-        let unresolved =
-            |error| format!("has a `$ref` to something that is not among its references: {error}");
-        let base =
-            uri::from_str(draft.create_resource_ref(&root).id().unwrap_or(ANONYMOUS)).map_err(unresolved)?;
-        let builder = Registry::new().draft(draft).retriever(references.clone()).add(base.as_str(), &root);
-        let registry = builder.and_then(|builder| builder.prepare()).map_err(unresolved)?;
-        let mut others = references.retrieved();
-        others.0.values_mut().try_for_each(|document| weight.add(document))?;
-        let max_depth = depth::limit(&root, registry.resolver(base), draft)?;
-        drop(registry);
-
+    pub(crate) fn new(schema: &registry::Schema, formats: bool) -> Result<Self, String> {
+        let (Source { root, others, draft, weight }, max_depth) = source::read(schema, depth::limit)?;
+        let max_depth = max_depth?;
         let title = root.get("title").and_then(Value::as_str).filter(|title| title.len() <= MAX_NAME_BYTES);
         let title = title.map(str::to_owned);
-        // Confluent's serializers for Python check neither formats nor contents, and those for Java do so only on request.
-        let options = json_validator::options()
-            .with_draft(draft)
-            .should_validate_formats(false)
-            .without_content_media_type_support("application/json");
-        let encodings = ["base16", "base32", "base32hex", "base64", "base64url"];
-        let options =
-            encodings.into_iter().fold(options, |options, one| options.without_content_encoding_support(one));
-        Ok(Self { schema: Schema::new(root, others, &options)?, title, max_depth, weight: weight.bytes() })
+        Ok(Self {
+            schema: Schema::new(root, others, &source::options(draft, formats))?,
+            title,
+            max_depth,
+            weight,
+        })
+    }
+
+    pub(crate) fn root(&self) -> Root<'_> {
+        Root { index: 0, node: 0, name: self.title.as_deref() }
     }
 
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
 
-    pub(crate) fn validate(&self, payload: &[u8], admits: Admits<'_>) -> Result<(), String> {
-        admits(self.title.as_deref())?;
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), String> {
         if payload.len() > MAX_BYTES {
             return Err(format!("has more than {MAX_BYTES} bytes of JSON"));
         }
@@ -72,15 +66,36 @@ impl Json {
         }
         self.schema.validate(&json)
     }
-}
 
-/// Reads a document. A registry ignores a `$schema` that it does not know.
-fn read(text: &str) -> Result<Value, String> {
-    let mut document = json_validator::read_schema(text)?;
-    if Draft::Draft7.detect(&document) == Draft::Unknown {
-        document.as_object_mut().map(|members| members.remove("$schema"));
+    /// Appends the masked data, which is valid if the original is. Otherwise, returns the masks that may be at fault.
+    pub(crate) fn mask(
+        &self,
+        plan: &Plan,
+        must_be_valid: bool,
+        data: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<Set, String> {
+        let was_valid = match self.validate(data) {
+            Err(error) if must_be_valid => return Err(error),
+            checked => checked.is_ok(),
+        };
+        let (start, mut rank) = (out.len(), 0);
+        loop {
+            out.truncate(start);
+            let attempt = plan.apply(data, rank, out).or(Err("cannot be masked, because it is not JSON"))?;
+            let masked = out.get(start..).unwrap_or_default();
+            if attempt.unfit != 0 || !was_valid || masked == data || self.validate(masked).is_ok() {
+                return Ok(attempt.unfit);
+            }
+            if masked.len() > MAX_BYTES {
+                return Err(format!("has more than {MAX_BYTES} bytes of JSON once it is masked"));
+            }
+            rank += 1;
+            if !attempt.has_next || rank == MAX_ATTEMPTS {
+                return Ok(attempt.used);
+            }
+        }
     }
-    Ok(document)
 }
 
 /// Returns true if a value has more arrays and objects within each other.

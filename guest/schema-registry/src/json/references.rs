@@ -7,6 +7,7 @@ use json_validator::Documents;
 use jsonschema::{Retrieve, Uri};
 use serde_json::Value;
 
+use super::repair;
 use super::weight::Weight;
 use crate::wire::MAX_NAME_BYTES;
 
@@ -24,7 +25,8 @@ struct Shared {
 
 impl References {
     pub(super) fn new(given: &[(String, String)]) -> Self {
-        Self(Arc::new(Shared { given: given.to_vec(), retrieved: Mutex::default() }))
+        let given = given.iter().map(|(name, text)| (repair::as_uri(name), text.clone())).collect();
+        Self(Arc::new(Shared { given, retrieved: Mutex::default() }))
     }
 
     /// Takes the documents that have been asked for.
@@ -42,7 +44,7 @@ impl Retrieve for References {
         let matching =
             self.0.given.iter().filter_map(|(name, text)| Some((matched(uri.as_str(), name)?, text)));
         let (_, text) = matching.max_by_key(|(len, _)| *len).ok_or("no reference has this name")?;
-        let mut document = super::read(text).map_err(|error| format!("it {error}"))?;
+        let mut document = repair::read(text).map_err(|error| format!("it {error}"))?;
         let (documents, weight) = &mut *self.0.retrieved.lock().unwrap_or_else(PoisonError::into_inner);
         if documents.0.len() == MAX_DOCUMENTS {
             return Err(format!("the schema refers to more than {MAX_DOCUMENTS} documents").into());

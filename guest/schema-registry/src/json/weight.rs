@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use regex_syntax::hir::{Class, Hir, HirKind};
 use serde_json::Value;
 
 const MAX_BYTES: usize = 64 << 20;
@@ -34,20 +33,32 @@ impl Weight {
     /// Adds a document, and repairs its patterns.
     pub(super) fn add(&mut self, document: &mut Value) -> Result<(), String> {
         self.add_value(document, 0, 0)?;
-        for pattern in json_validator::repair_patterns(document) {
-            // The library reports a flaw, if the pattern is used at all.
-            if self.patterns.insert(pattern.text.clone()) {
-                let states = pattern.parse().map_or(0, |meaning| states(&meaning));
-                self.states = self.states.saturating_add(states);
-                if self.states > MAX_STATES {
-                    return Err(
-                        "has too large patterns: lower their counts in `{}`, and use `maxLength`".to_owned()
-                    );
-                }
-                self.grow(PATTERN_BYTES + states * STATE_BYTES)?;
-            }
+        let (patterns, states) = (self.patterns.len(), self.states);
+        json_validator::rewrite_patterns(document, &mut |text| self.add_pattern(text));
+        if self.states > MAX_STATES {
+            return Err("has too large patterns: lower their counts in `{}`, and use `maxLength`".to_owned());
         }
-        Ok(())
+        (patterns..self.patterns.len()).try_for_each(|_| self.grow(PATTERN_BYTES))?;
+        self.grow((self.states - states) * STATE_BYTES)
+    }
+
+    /// Adds a pattern, and returns it in a slower but smaller form if it would exceed the limit.
+    fn add_pattern(&mut self, mut text: String) -> String {
+        if self.patterns.contains(&text)
+            || self.states > MAX_STATES
+            || self.patterns.len() > MAX_BYTES / PATTERN_BYTES
+        {
+            return text;
+        }
+        let mut states = json_validator::states(&text);
+        if states > MAX_STATES - self.states {
+            text = json_validator::counted(&text);
+            states = json_validator::states(&text);
+        }
+        if self.patterns.insert(text.clone()) {
+            self.states = self.states.saturating_add(states);
+        }
+        text
     }
 
     /// Adds a value whose JSON pointer has this length. The library keeps copies of both for its messages.
@@ -82,20 +93,4 @@ impl Weight {
         }
         Ok(())
     }
-}
-
-/// Estimates the states of the automaton for a pattern.
-fn states(pattern: &Hir) -> usize {
-    match pattern.kind() {
-        HirKind::Literal(literal) => literal.0.len(),
-        // A character beyond ASCII has up to four bytes.
-        HirKind::Class(Class::Unicode(class)) => {
-            1 + 4 * class.iter().filter(|range| !range.end().is_ascii()).count()
-        }
-        HirKind::Repetition(repeated) => {
-            (states(&repeated.sub) + 1).saturating_mul(repeated.max.unwrap_or(repeated.min).max(1) as usize)
-        }
-        other => other.subs().iter().map(states).fold(1, usize::saturating_add),
-    }
-    .min(MAX_STATES + 1)
 }

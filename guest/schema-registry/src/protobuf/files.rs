@@ -4,6 +4,13 @@ use prost::Message as _;
 use prost_types::FileDescriptorProto;
 use verbatim_kit::registry;
 
+use super::lenient;
+use crate::tokens::tokens;
+
+const EDITIONS: &str = "uses an edition of Protobuf, but only proto2 and proto3 are supported";
+/// The files of Protobuf itself. They never differ, and `descriptor.proto` is large.
+const STANDARD: &str = "any api compiler/plugin descriptor duration empty field_mask source_context struct timestamp type wrappers";
+
 /// The types that serializers import without registering them, by the beginning of the import.
 const BUILT_IN: [(&str, &str); 3] = [
     ("confluent/", include_str!("built-in/confluent.proto")),
@@ -14,9 +21,13 @@ const BUILT_IN: [(&str, &str); 3] = [
 /// Returns the file whose messages records select, and then all that it can import. The first definition of a name counts.
 pub(super) fn parse(source: &registry::Schema) -> Result<Vec<FileDescriptorProto>, String> {
     let mut files = vec![file("schema", &source.text)?];
-    // Those of Protobuf itself never differ, and `descriptor.proto` is large.
-    for (name, text) in source.references.iter().filter(|(name, _)| !name.starts_with("google/protobuf/")) {
-        files.push(file(name, text)?);
+    for (name, text) in &source.references {
+        match name.strip_prefix("google/protobuf/").map(|name| name.trim_end_matches(".proto")) {
+            Some(name) if STANDARD.split(' ').any(|known| known == name) => {}
+            // It may only define options. If a field needs it, its type is reported as missing.
+            Some(_) => files.extend(file(name, text)),
+            None => files.push(file(name, text)?),
+        }
     }
     for (folder, text) in BUILT_IN {
         // The built-in files import only those of Protobuf itself.
@@ -48,12 +59,13 @@ fn file(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
     let mut file = match data_encoding::BASE64.decode(text.trim().as_bytes()) {
         Ok(bytes) => FileDescriptorProto::decode(bytes.as_slice())
             .map_err(|error| invalid(format!("{name}: {error}")))?,
+        Err(_) if tokens(text).next() == Some("edition") => return Err(EDITIONS.to_owned()),
         // This form of the error has the line and the column.
         Err(_) => protox_parse::parse(name, text.trim_start_matches('\u{feff}'))
-            .map_err(|error| invalid(format!("{error:?}")))?,
+            .or_else(|error| lenient::parse(name, text).ok_or_else(|| invalid(format!("{error:?}"))))?,
     };
     if file.syntax() == "editions" {
-        return Err("uses an edition of Protobuf, but only proto2 and proto3 are supported".to_owned());
+        return Err(EDITIONS.to_owned());
     }
     (file.name, file.source_code_info) = (Some(name.to_owned()), None);
     Ok(file)

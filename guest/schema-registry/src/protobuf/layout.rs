@@ -1,6 +1,7 @@
 //! The encoding that descriptors prescribe, with all names resolved. Options and services do not affect it.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
@@ -22,14 +23,35 @@ pub(super) enum Kind {
     String,
     Message(usize),
     Group(usize),
+    /// Java registers a group as a nested message with the name of its field.
+    MessageOrGroup(usize),
+    /// A type that a serializer has built in, but this rule has not. It is not checked.
+    Opaque,
 }
 
+/// The names and numbers of an enum.
+type Symbols = Rc<[(String, i32)]>;
+
+#[derive(Clone)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) number: u32,
     pub(super) kind: Kind,
     pub(super) is_repeated: bool,
     pub(super) is_required: bool,
+    /// Whether an absent field means its default, as for a plain field of proto3.
+    pub(super) omits_default: bool,
+    pub(super) scalar: Type,
+    pub(super) symbols: Symbols,
+}
+
+impl Field {
+    pub(super) fn message(&self) -> Option<usize> {
+        match self.kind {
+            Kind::Message(index) | Kind::Group(index) | Kind::MessageOrGroup(index) => Some(index),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -45,36 +67,54 @@ pub(super) struct Message {
     /// The same without the entry types of maps.
     pub(super) declared: Vec<usize>,
     pub(super) is_map_entry: bool,
+    is_proto3: bool,
 }
 
 pub(super) struct Layout {
     pub(super) messages: Vec<Message>,
     /// The messages at the top level of the first file.
     pub(super) top: Vec<usize>,
+    /// An upper estimate of the memory for all enums.
+    pub(super) symbol_bytes: usize,
 }
 
 impl Layout {
     pub(super) fn new(files: &[FileDescriptorProto]) -> Result<Self, String> {
         let (mut names, mut top) = (Names::default(), None);
         for file in files {
+            names.is_proto3 = file.syntax() == "proto3";
             let messages = names.declare(file.package(), &file.message_type, &file.enum_type)?;
             top.get_or_insert(messages);
         }
         let (descriptors, mut messages): (Vec<_>, Vec<_>) = names.messages.drain(..).unzip();
         for (descriptor, message) in descriptors.into_iter().zip(&mut messages) {
             for field in &descriptor.field {
-                message.fields.extend(names.field(&message.name, field)?);
+                message.fields.push(names.field(message, field)?);
             }
             message.fields.sort_by_key(|field| field.number);
             message.required = message.fields.iter().filter(|field| field.is_required).count();
         }
-        Ok(Self { messages, top: top.unwrap_or_default() })
+        Ok(Self { messages, top: top.unwrap_or_default(), symbol_bytes: names.symbol_bytes })
+    }
+
+    pub(super) fn fields(&self, message: usize) -> &[Field] {
+        self.messages.get(message).map_or(&[], |message| &message.fields)
+    }
+
+    /// Returns the key and the value if the field is a map.
+    pub(super) fn entry(&self, field: &Field) -> Option<&[Field; 2]> {
+        let entry =
+            self.messages.get(field.message()?).filter(|entry| entry.is_map_entry && field.is_repeated)?;
+        entry.fields.as_array().filter(|[key, value]| key.number == 1 && !value.is_repeated)
     }
 }
 
 #[derive(Default)]
 struct Names<'a> {
-    kinds: BTreeMap<String, Kind>,
+    kinds: BTreeMap<String, (Kind, Symbols)>,
+    symbol_bytes: usize,
+    /// The syntax of the file whose types are being added.
+    is_proto3: bool,
     messages: Vec<(&'a DescriptorProto, Message)>,
 }
 
@@ -87,19 +127,22 @@ impl<'a> Names<'a> {
         enums: &[EnumDescriptorProto],
     ) -> Result<Vec<usize>, String> {
         for choice in enums {
-            self.name(scope, choice.name(), Kind::Varint)?;
+            let symbols: Symbols =
+                choice.value.iter().map(|symbol| (symbol.name().to_owned(), symbol.number())).collect();
+            self.symbol_bytes += symbols.iter().map(|(name, _)| 48 + name.len()).sum::<usize>();
+            self.name(scope, choice.name(), Kind::Varint, symbols)?;
         }
         let mut indexes = Vec::new();
         for descriptor in messages {
             let index = self.messages.len();
-            let name = self.name(scope, descriptor.name(), Kind::Message(index))?;
+            let name = self.name(scope, descriptor.name(), Kind::Message(index), Symbols::default())?;
             self.messages.push((descriptor, Message::default()));
             let nested = self.declare(&name, &descriptor.nested_type, &descriptor.enum_type)?;
             let inner = nested.iter().zip(&descriptor.nested_type);
             let declared = inner.filter(|(_, inner)| !is_map_entry(inner)).map(|(index, _)| *index).collect();
             if let Some((_, message)) = self.messages.get_mut(index) {
-                let is_map_entry = is_map_entry(descriptor);
-                *message = Message { name, nested, declared, is_map_entry, ..Message::default() };
+                let (is_map_entry, is_proto3) = (is_map_entry(descriptor), self.is_proto3);
+                *message = Message { name, nested, declared, is_map_entry, is_proto3, ..Message::default() };
             }
             indexes.push(index);
         }
@@ -107,7 +150,7 @@ impl<'a> Names<'a> {
     }
 
     /// Adds a type, and returns its full name.
-    fn name(&mut self, scope: &str, name: &str, kind: Kind) -> Result<String, String> {
+    fn name(&mut self, scope: &str, name: &str, kind: Kind, symbols: Symbols) -> Result<String, String> {
         let name = joined(scope, name);
         if name.len() > MAX_NAME_BYTES || name.split('.').count() > MAX_SCOPES {
             return Err(format!("has a name of more than {MAX_NAME_BYTES} bytes or {MAX_SCOPES} parts"));
@@ -115,21 +158,26 @@ impl<'a> Names<'a> {
         if self.kinds.len().max(self.messages.len()) >= MAX_TYPES {
             return Err(format!("has more than {MAX_TYPES} types"));
         }
-        self.kinds.entry(name.clone()).or_insert(kind);
+        self.kinds.entry(name.clone()).or_insert((kind, symbols));
         Ok(name)
     }
 
-    /// Returns nothing for a field whose type a serializer has built in, but this rule has not. It counts as unknown.
-    fn field(&self, scope: &str, field: &FieldDescriptorProto) -> Result<Option<Field>, String> {
+    fn field(&self, message: &Message, field: &FieldDescriptorProto) -> Result<Field, String> {
         let name = field.type_name();
-        let kind = match (field.r#type(), self.resolve(scope, name)) {
+        let (named, symbols) = self.resolve(&message.name, name).cloned().unzip();
+        let is_like_group = !message.is_proto3
+            && name.rsplit('.').next().is_some_and(|name| name.eq_ignore_ascii_case(field.name()));
+        let kind = match (field.r#type(), named) {
             (Type::Group, Some(Kind::Message(index))) => Kind::Group(index),
+            (_, Some(Kind::Message(index))) if is_like_group && message.nested.contains(&index) => {
+                Kind::MessageOrGroup(index)
+            }
             (_, Some(kind)) => kind,
             _ if ["confluent.", "google."]
                 .iter()
                 .any(|known| name.trim_start_matches('.').starts_with(known)) =>
             {
-                return Ok(None);
+                Kind::Opaque
             }
             _ if !name.is_empty() => {
                 return Err(format!("lacks the type {name}: register its file as a reference"));
@@ -140,24 +188,34 @@ impl<'a> Names<'a> {
             (Type::String, _) => Kind::String,
             _ => Kind::Varint,
         };
-        Ok(Some(Field {
+        let scalar = match kind {
+            _ if name.is_empty() => field.r#type(),
+            Kind::Varint => Type::Enum,
+            _ => Type::Message,
+        };
+        let is_plain =
+            field.label() == Label::Optional && field.oneof_index.is_none() && !field.proto3_optional();
+        Ok(Field {
             name: field.name().to_owned(),
             number: field.number().cast_unsigned(),
             kind,
             is_repeated: field.label() == Label::Repeated,
-            is_required: field.label() == Label::Required,
-        }))
+            is_required: field.label() == Label::Required && !matches!(kind, Kind::Opaque),
+            omits_default: (message.is_proto3 || message.is_map_entry) && is_plain && scalar != Type::Message,
+            scalar,
+            symbols: symbols.unwrap_or_default(),
+        })
     }
 
     /// Searches a type from the innermost scope outwards.
-    fn resolve(&self, mut scope: &str, name: &str) -> Option<Kind> {
+    fn resolve(&self, mut scope: &str, name: &str) -> Option<&(Kind, Symbols)> {
         if let Some(full) = name.strip_prefix('.') {
-            return self.kinds.get(full).copied();
+            return self.kinds.get(full);
         }
         while !name.is_empty() {
             let found = self.kinds.get(&joined(scope, name));
             if found.is_some() || scope.is_empty() {
-                return found.copied();
+                return found;
             }
             scope = scope.rsplit_once('.').map_or("", |(outer, _)| outer);
         }

@@ -2,15 +2,26 @@
 
 mod files;
 mod layout;
+mod lenient;
+mod replacement;
+mod rewrite;
+mod select;
+mod types;
 mod walk;
+
+use std::collections::BTreeSet;
 
 use verbatim_kit::registry;
 
-use self::layout::{Layout, Message};
-use crate::wire::{Admits, Fault, Reader, require};
+use self::layout::{Field, Layout, Message};
+use self::rewrite::Rewrite;
+pub(crate) use self::types::Types;
+use crate::frame::Frame;
+use crate::mask::plan::Plan;
+use crate::wire::{Root, Selected};
 
-/// More than the levels of messages that a schema can have.
-const MAX_INDEXES: i64 = 100;
+/// The limit for the messages about which a deployment is told. Each takes as long as compiling the schema.
+const MAX_ROOTS: usize = 16;
 
 pub(crate) struct Protobuf(Layout);
 
@@ -22,36 +33,44 @@ impl Protobuf {
     pub(crate) fn weight(&self) -> usize {
         let fields =
             |message: &Message| message.fields.iter().map(|field| 128 + field.name.len()).sum::<usize>();
-        self.0.messages.iter().map(|message| 256 + message.name.len() + fields(message)).sum()
+        self.0.messages.iter().map(|message| 256 + message.name.len() + fields(message)).sum::<usize>()
+            + self.0.symbol_bytes
     }
 
-    pub(crate) fn validate(&self, payload: &[u8], admits: Admits<'_>) -> Result<(), String> {
-        let mut reader = Reader(payload);
-        let [first, second] = self.select(&mut reader).map_err(|fault| fault.explained("Protobuf"))?;
-        let check = |message: &Message| {
-            admits(Some(&message.name))?;
-            walk::walk(&self.0, message, reader.0).map_err(|fault| fault.explained("Protobuf"))
+    fn root(&self, index: usize) -> Root<'_> {
+        Root { index, node: index, name: self.0.messages.get(index).map(|message| message.name.as_str()) }
+    }
+
+    /// Returns the first message, and those at the top level that are not part of another.
+    pub(crate) fn roots(&self) -> Vec<Root<'_>> {
+        let parts = |outer| {
+            self.0.fields(outer).iter().filter_map(Field::message).filter(move |inner| *inner != outer)
         };
-        let first = first.or(second).ok_or("has message indexes that select no message of the schema")?;
-        check(first).or_else(|error| match second {
-            Some(second) if !std::ptr::eq(first, second) && check(second).is_ok() => Ok(()),
-            _ => Err(error),
-        })
+        let parts: BTreeSet<usize> = (0..self.0.messages.len()).flat_map(parts).collect();
+        let roots = self.0.top.iter().filter(|index| **index == 0 || !parts.contains(index));
+        roots.take(MAX_ROOTS).map(|index| self.root(*index)).collect()
     }
 
-    /// Reads the message indexes. Returns their message without and with the entry types of maps, which only some serializers count.
-    fn select(&self, reader: &mut Reader<'_>) -> Result<[Option<&Message>; 2], Fault> {
-        let count = reader.zigzag()?;
-        require((0..=MAX_INDEXES).contains(&count), "it does not begin with message indexes")?;
-        // No indexes stand for the first message.
-        let first = if count == 0 { 0 } else { reader.zigzag()? };
-        let at = |list: &[usize], index: i64| self.0.messages.get(*list.get(usize::try_from(index).ok()?)?);
-        let (mut without, mut with) = (at(&self.0.top, first), at(&self.0.top, first));
-        for _ in 1..count {
-            let index = reader.zigzag()?;
-            without = without.and_then(|outer| at(&outer.declared, index));
-            with = with.and_then(|outer| at(&outer.nested, index)).filter(|message| !message.is_map_entry);
-        }
-        Ok([without, with])
+    pub(crate) fn select<'a>(&'a self, frame: Frame<'a>) -> Result<Selected<'a>, String> {
+        let (first, second, data) = select::select(&self.0, frame)?;
+        Ok((self.root(first), second.map(|second| self.root(second)), data))
+    }
+
+    pub(crate) fn validate(&self, root: Root<'_>, data: &[u8]) -> Result<(), String> {
+        walk::walk(&self.0, root.index, data).map_err(|fault| fault.explained("Protobuf"))
+    }
+
+    /// Validates the data, and appends it masked. `is_certain` is false if it could be another message.
+    pub(crate) fn mask(
+        &self,
+        plan: &Plan,
+        root: Root<'_>,
+        is_certain: bool,
+        data: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        self.validate(root, data)?;
+        let mut rewrite = Rewrite { layout: &self.0, plan, fills: is_certain, out };
+        rewrite.message(root.index, 0, data).map_err(|fault| fault.explained("Protobuf"))
     }
 }

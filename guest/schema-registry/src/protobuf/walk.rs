@@ -7,15 +7,25 @@ use crate::wire::{Fault, Reader, require};
 const MAX_DEPTH: u32 = 100;
 
 // The wire types.
-const VARINT: u64 = 0;
-const FIXED64: u64 = 1;
-const DELIMITED: u64 = 2;
-const GROUP: u64 = 3;
-const GROUP_END: u64 = 4;
-const FIXED32: u64 = 5;
+pub(super) const VARINT: u64 = 0;
+pub(super) const FIXED64: u64 = 1;
+pub(super) const DELIMITED: u64 = 2;
+pub(super) const GROUP: u64 = 3;
+pub(super) const GROUP_END: u64 = 4;
+pub(super) const FIXED32: u64 = 5;
 
-pub(super) fn walk(layout: &Layout, message: &Message, payload: &[u8]) -> Result<(), Fault> {
-    Walk { layout, depth: 0 }.message(Some(message), None, &mut Reader(payload))
+pub(super) fn walk(layout: &Layout, message: usize, payload: &[u8]) -> Result<(), Fault> {
+    Walk { layout, depth: 0 }.message(layout.messages.get(message), None, &mut Reader(payload))
+}
+
+/// Skips the value that follows a tag.
+pub(super) fn skip(
+    layout: &Layout,
+    number: u32,
+    wire_type: u64,
+    reader: &mut Reader<'_>,
+) -> Result<(), Fault> {
+    Walk { layout, depth: 0 }.unknown(number, wire_type, reader)
 }
 
 #[derive(Clone, Copy)]
@@ -62,12 +72,13 @@ impl Walk<'_> {
             (Kind::Varint, VARINT)
             | (Kind::Fixed32, FIXED32)
             | (Kind::Fixed64, FIXED64)
-            | (Kind::Bytes, DELIMITED) => self.unknown(field.number, wire_type, reader),
-            (Kind::String, DELIMITED) => reader.varint().and_then(|len| reader.text(len)),
-            (Kind::Message(index), DELIMITED) => {
+            | (Kind::Bytes, DELIMITED)
+            | (Kind::Opaque, _) => self.unknown(field.number, wire_type, reader),
+            (Kind::String, DELIMITED) => reader.varint().and_then(|len| reader.text(len)).map(drop),
+            (Kind::Message(index) | Kind::MessageOrGroup(index), DELIMITED) => {
                 self.message(self.layout.messages.get(index), None, &mut delimited(reader)?)
             }
-            (Kind::Group(index), GROUP) => {
+            (Kind::Group(index) | Kind::MessageOrGroup(index), GROUP) => {
                 self.message(self.layout.messages.get(index), Some(field.number), reader)
             }
             // Parsers accept repeated numbers with and without packing, whatever the schema says.
@@ -99,7 +110,7 @@ impl Walk<'_> {
     }
 }
 
-fn delimited<'a>(reader: &mut Reader<'a>) -> Result<Reader<'a>, Fault> {
+pub(super) fn delimited<'a>(reader: &mut Reader<'a>) -> Result<Reader<'a>, Fault> {
     reader.varint().and_then(|len| reader.take(len)).map(Reader)
 }
 

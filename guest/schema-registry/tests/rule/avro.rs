@@ -8,7 +8,8 @@ use verbatim_kit::registry::{Format, Schema};
 use verbatim_kit::rule::Verdict;
 
 use super::{
-    accepts, damaged, random, random_text, refuses, register, schema, survives_damage, verdict, zigzag,
+    accepts, damaged, is_unusable, random, random_text, refuses, register, schema, survives_damage, verdict,
+    zigzag,
 };
 
 const ALL_TYPES: &str = r#"{"type": "record", "name": "All", "namespace": "shop", "fields": [
@@ -21,7 +22,7 @@ const ALL_TYPES: &str = r#"{"type": "record", "name": "All", "namespace": "shop"
     {"name": "codes", "type": {"type": "map", "values": "Code"}},
     {"name": "parts", "type": {"type": "array", "items": ["null", "other.State", "All"]}}]}"#;
 
-fn avro(text: &str) {
+pub(crate) fn avro(text: &str) {
     register(Schema::new(Format::Avro, text));
 }
 
@@ -99,13 +100,14 @@ fn a_refusal_has_the_place_and_the_cause_but_no_data() {
         (r#"{"type": "enum", "name": "E", "symbols": ["A"]}"#, &[1], "no such symbol"),
         (r#"{"type": "array", "items": "int"}"#, &[3, 2, 2, 2, 0], "its stated size"),
         (r#"{"type": "array", "items": "int"}"#, &zigzag(i64::MAX), "ends too early"),
-        (r#"{"type": "array", "items": "Absent"}"#, &[0], "cannot be checked: the schema is not valid Avro"),
     ] {
         avro(text);
         refuses(payload, expected);
     }
     avro(r#"{"type": "array", "items": "int"}"#);
     accepts([3, 4, 2, 2, 2, 2, 0]);
+    avro(r#"{"type": "array", "items": "Absent"}"#);
+    is_unusable("the schema is not valid Avro: it lacks the type Absent");
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn nesting_has_limits() {
     avro(r#"{"type": "record", "name": "Endless", "fields": [{"name": "next", "type": "Endless"}]}"#);
     refuses([], "more than 128 levels");
     avro(&"[".repeat(100_000));
-    refuses([], "recursion limit");
+    is_unusable("recursion limit");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use verbatim_kit::registry::{Format, Schema};
 use verbatim_kit::rule::Verdict;
 
-use super::{accepts, damaged, random, refuses, register, schema, survives_damage, verdict};
+use super::{accepts, damaged, is_unusable, random, refuses, register, schema, survives_damage, verdict};
 
 const ORDER: &str = r##"{"type": "object", "required": ["id"], "additionalProperties": false, "properties": {
     "id": {"type": "string", "pattern": "^[a-z0-9]+$", "maxLength": 4}, "total": {"multipleOf": 0.5, "minimum": 0},
@@ -12,7 +12,7 @@ const ORDER: &str = r##"{"type": "object", "required": ["id"], "additionalProper
 const VALID: &str =
     r#"{"id": 1, "id": "a1", "total": 12.5e0, "tags": ["\u00e9", 1.0, null, {"id": "b", "total": 10}]}"#;
 
-fn json(schema: &Value) {
+pub(crate) fn json(schema: &Value) {
     register(Schema::new(Format::JsonSchema, schema.to_string()));
 }
 
@@ -62,12 +62,12 @@ fn a_ref_resolves_only_to_references() {
     }
     for name in ["https://example.com/other-item.json", "file:///schema.json"] {
         register(schema(Format::JsonSchema, &json!({"$ref": name}).to_string(), &[("item.json", "{}")]));
-        refuses("1", "not among its references");
+        is_unusable("not among its references");
     }
     // Each copy of this reference asks for another one.
     let endless = r#"{"items": {"$ref": "a/b.json"}}"#;
     register(schema(Format::JsonSchema, endless, &[("a/b.json", endless)]));
-    refuses("1", "cannot be checked");
+    is_unusable("cannot be used");
 }
 
 #[test]
@@ -88,9 +88,9 @@ fn long_chains_of_refs_lower_the_depth_of_values() {
     accepts(nested(18));
     refuses(nested(127), "levels, which is the limit for this schema");
     chain(200);
-    refuses("1", "too long a chain of `$ref`");
+    is_unusable("too long a chain of `$ref`");
     json(&json!({"anyOf": [{"$ref": "#"}]}));
-    refuses("1", "has a circle");
+    is_unusable("has a circle");
 }
 
 #[test]
@@ -104,11 +104,11 @@ fn schemas_and_values_have_limits() {
         (json!({"allOf": patterns}), "more than 64 MiB"),
         (json!({"properties": {"a".repeat(100_000): {"allOf": vec![json!({}); 1_000]}}}), "more than 64 MiB"),
         (json!({"pattern": "((a{999}){999}){999}"}), "too large patterns"),
-        (json!({"pattern": "(?=a)"}), "look-around"),
+        (json!({"pattern": "(?=a)((a{999}){999}){999}"}), "too large patterns"),
         (json!({"type": "text"}), r#"the schema is invalid at "/type""#),
     ] {
         json(&schema);
-        refuses("1", expected);
+        is_unusable(expected);
     }
 }
 

@@ -3,13 +3,18 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 mod avro;
+mod evolution;
 mod json;
+mod masks;
 mod patterns;
+mod property;
 mod protobuf;
 mod subjects;
+mod tolerance;
 
 use fastrand::Rng;
-use verbatim_kit::registry::{self, Format, Schema};
+use serde_json::{Value, json};
+use verbatim_kit::registry::{self, Format, Schema, Severity};
 use verbatim_kit::rule::{Keys, Record, Verdict};
 
 fn schema(format: Format, text: &str, references: &[(&str, &str)]) -> Schema {
@@ -65,6 +70,54 @@ fn says(verdict: &Verdict, expected: &str) {
     );
 }
 
+/// Checks that the schema from [`register`] is our problem, and not the producer's.
+#[track_caller]
+fn is_unusable(expected: &str) {
+    accepts("1");
+    reported(Severity::Problem, expected);
+}
+
+/// Checks that there was exactly one report.
+#[track_caller]
+fn reported(severity: Severity, expected: &str) {
+    let reports = registry::take_reports();
+    assert!(
+        matches!(reports.as_slice(), [one] if one.0 == severity && one.1.contains(expected)),
+        "{reports:?}"
+    );
+}
+
+/// Judges a value with the id 7. The masks are written as for `--mask`, with blanks between them. Other keys may follow.
+fn judge_masked(masks: &str, payload: &[u8]) -> Verdict {
+    let pairs = masks.split(' ').map(|mask| mask.split_once('=').unwrap_or((mask, "auto")));
+    let keys = pairs.map(|(key, value)| (key.replacen('$', "mask.$", 1), value.to_owned())).collect();
+    schema_registry::judge(&schema_registry::configure(keys).unwrap(), record(None, Some(framed(7, payload))))
+}
+
+/// Returns what is stored after the id, and checks that masking it again changes nothing.
+#[track_caller]
+fn masked(masks: &str, payload: impl AsRef<[u8]>) -> Vec<u8> {
+    let stored = match judge_masked(masks, payload.as_ref()) {
+        Verdict::Change(record) => record.value.unwrap().strip_prefix(&*framed(7, &[])).unwrap().to_vec(),
+        _ => payload.as_ref().to_vec(),
+    };
+    assert_eq!(judge_masked(masks, &stored), Verdict::Accept, "{masks}");
+    assert!(registry::take_reports().iter().all(|(severity, _)| *severity == Severity::Note));
+    stored
+}
+
+#[track_caller]
+fn blocks(masks: &str, payload: impl AsRef<[u8]>, expected: &str) {
+    says(&judge_masked(masks, payload.as_ref()), "is not stored");
+    reported(Severity::Blocking, expected);
+}
+
+/// Returns the schema of an Avro record with these names and types, in alphabetical order.
+fn avro_record(name: &str, fields: Value) -> Value {
+    let fields = fields.as_object().unwrap().iter().map(|(name, kind)| json!({"name": name, "type": kind}));
+    json!({"type": "record", "name": name, "fields": fields.collect::<Value>()})
+}
+
 fn varint(mut number: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while number > 0x7f {
@@ -113,5 +166,6 @@ fn survives_damage(format: Format, text: &str, payload: &[u8]) {
     for _ in 0..500 {
         register(Schema::new(format, String::from_utf8_lossy(&damaged(&mut rng, text.as_bytes()))));
         verdict(payload);
+        judge_masked("$..id $..a $.l[*].h $.tags $.parts[*]", payload);
     }
 }

@@ -14,7 +14,7 @@ fn is_valid(schema: &Value, value: &Value) -> Result<bool, String> {
 }
 
 #[test]
-fn lenient_syntax_has_the_meaning_that_javascript_gives_it() {
+fn lenient_syntax_has_the_meaning_that_javascript_or_java_gives_it() {
     for (pattern, matching, other) in [
         (r"^[\w-.]+$", "a-b.c", "a,b"),
         (r"^[\w-\.]+@([\w-]+\.)+[\w-]{2,4}$", "a-b.c@d-e.org", "a b@c.org"),
@@ -28,6 +28,14 @@ fn lenient_syntax_has_the_meaning_that_javascript_gives_it() {
         (r"^[\<-\>\€]+$", "<=>€", "a"),
         (r"^{\d{2}}]$", "{12}]", "12"),
         (r"^\${[a-z]+}$", "${a}", "$a"),
+        (r"^(?!\s*$)[\w-. ]+", "a", " "),
+        (r"(?<!a)b", "cb", "ab"),
+        (r"(a|b)\1", "aa", "ab"),
+        (r"(?<a>a|b)\k<a>", "bb", "ab"),
+        (r"^(a(?i)b|c)d$", "Cd", "aBD"),
+        (r"(?i)^(?!no)[a-z]+$", "YES", "NO"),
+        (r"(?s)\Aa.b\z", "a\nb", "a\nbc"),
+        (r"^[\p{XDigit}-]+\P{Alnum}$", "a-1!", "a-1g"),
         (r"^[^]$", "\n", "ab"),
         (r"^\uD83D\uDE00$", "😀", "a"),
     ] {
@@ -59,9 +67,6 @@ fn only_patterns_are_repaired() {
 #[test]
 fn a_refusal_says_what_is_wrong() {
     for (pattern, expected) in [
-        (r"^(?!\s*$).+", "`(?!`: look-around"),
-        (r"(a)\1", "backreferences are not supported"),
-        (r"(?<a>a)\k<a>", "backreferences are not supported"),
         (r"[\w-.][z-a]", "`z-a`: invalid character class range"),
         (r"(a", "unclosed group"),
         (r"[a", "unclosed character class"),
@@ -81,7 +86,7 @@ fn a_refusal_says_what_is_wrong() {
             }
         }
     }
-    let error = is_valid(&json!({"$schema": DRAFTS[0], "pattern": "(?i)a"}), &json!(1)).unwrap_err();
+    let error = is_valid(&json!({"$schema": DRAFTS[0], "pattern": "(?x)a"}), &json!(1)).unwrap_err();
     assert!(error.contains("syntax that ECMA-262 lacks"), "{error}");
 }
 

@@ -7,7 +7,8 @@ use verbatim_kit::registry::{Format, Schema};
 use verbatim_kit::rule::Verdict;
 
 use super::{
-    accepts, damaged, random, random_text, refuses, register, schema, survives_damage, varint, verdict,
+    accepts, damaged, is_unusable, random, random_text, refuses, register, schema, survives_damage, varint,
+    verdict,
 };
 
 const ALL_TYPES: &str = "syntax = 'proto2'; package shop.v1;
@@ -20,7 +21,7 @@ const ALL_TYPES: &str = "syntax = 'proto2'; package shop.v1;
         enum State { NEW = 0; OLD = 1; }
     }";
 
-fn proto(text: &str) {
+pub(crate) fn proto(text: &str) {
     register(Schema::new(Format::Protobuf, text));
 }
 
@@ -29,7 +30,7 @@ fn first(message: &[u8]) -> Vec<u8> {
     [&[0], message].concat()
 }
 
-fn pool(text: &str) -> DescriptorPool {
+pub(crate) fn pool(text: &str) -> DescriptorPool {
     let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_proto(protox_parse::parse("all.proto", text).unwrap()).unwrap();
     pool
@@ -152,7 +153,7 @@ fn indexes_select_a_message_with_or_without_counting_maps() {
         for payload in [&[2, 4][..], &[2, 1], &[4, 0, 0], &[4, 2, 6]] {
             refuses(payload, "select no message");
         }
-        refuses([], "ends too early");
+        refuses([2], "ends too early");
         refuses([1], "does not begin with message indexes");
     }
 }
@@ -177,9 +178,9 @@ fn imports_are_references_or_built_in() {
         refuses(first(b"\x08\0"), "/name");
     }
     proto(root);
-    refuses([0], "the schema lacks the type parts.Item: register its file as a reference");
+    is_unusable("the schema lacks the type parts.Item: register its file as a reference");
     proto("syntax = 'proto3';\nmessage A { int32 a = }");
-    refuses([0], "the schema is not valid Protobuf: schema:2:23: expected");
+    is_unusable("the schema is not valid Protobuf: schema:2:23: expected");
 }
 
 #[test]
@@ -193,7 +194,7 @@ fn nesting_has_limits() {
     refuses(first(&[0x83, 1].repeat(100_000)), "more than 100 levels");
     for start in ["message A {", "message A { optional group G = 1 {", "option a = { a {"] {
         proto(&start.repeat(10_000));
-        refuses([0], "the schema is not valid Protobuf");
+        is_unusable("the schema is not valid Protobuf");
     }
 }
 

@@ -3,7 +3,7 @@
 use verbatim_kit::registry::{self, Format, Schema};
 use verbatim_kit::rule::Verdict;
 
-use super::{accepts, framed, judge, keys, record, refuses, register, says, schema};
+use super::{accepts, framed, is_unusable, judge, keys, record, refuses, register, says, schema};
 
 const KEY: &str = "key.subject.name.strategy";
 const VALUE: &str = "value.subject.name.strategy";
@@ -12,6 +12,10 @@ const VALUE: &str = "value.subject.name.strategy";
 fn wrong_keys_are_refused_with_the_remedy() {
     for (key, value, expected) in [
         ("subject.name.strategy", "TopicNameStrategy", "this rule has the keys `registry`, `value.subject"),
+        ("check", "all", "`check` must be `record` or `id`, not `all`"),
+        ("key.suffix.bytes", "-1", "must be a number of bytes"),
+        ("mask.card", "auto", "must end with a path"),
+        ("mask.$.card", "\"x", "is not a JSON string"),
         (KEY, "topic", "`key.subject.name.strategy` must be `TopicNameStrategy`, `RecordNameStrategy` or"),
         (VALUE, "com.example.TopicNameStrategy", "not `com.example.TopicNameStrategy`"),
     ] {
@@ -127,5 +131,5 @@ fn sizes_have_limits() {
     accepts(vec![0; 16 << 20]);
     refuses(vec![0; (16 << 20) + 1], "has more than 16777216 bytes");
     register(schema(Format::Avro, r#""int""#, &[("a", &" ".repeat(512 << 10))]));
-    refuses([0], "cannot be checked: the schema has more than 524288 bytes with its references");
+    is_unusable("the schema has more than 524288 bytes with its references");
 }
