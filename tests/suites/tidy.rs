@@ -39,8 +39,9 @@ const KNOWS: &[(&str, &str)] = &[
     ("guest/batch", ""),
     ("guest/contract", "batch"),
     ("guest/kit", "batch contract policy"),
+    ("guest/paths", ""),
     ("guest/policy", "batch contract"),
-    ("guest/redact", "kit"),
+    ("guest/redact", "kit paths"),
     (
         "host",
         "admin batch broker cli client compression engine harness log mirror modules monitor net protocol wire",
@@ -50,7 +51,7 @@ const KNOWS: &[(&str, &str)] = &[
     ("host/cli", "admin batch broker client engine gateway harness log mirror modules monitor net protocol"),
     ("host/client", "batch compression contract net protocol"),
     ("host/compression", "batch"),
-    ("host/engine", "batch compression contract"),
+    ("host/engine", "batch compression contract policy"),
     ("host/gateway", "batch broker client engine modules monitor net protocol switch"),
     ("host/harness", "batch compression engine policy protocol"),
     ("host/log", "batch contract"),
@@ -58,7 +59,7 @@ const KNOWS: &[(&str, &str)] = &[
     ("host/mirror", "batch client compression monitor net protocol"),
     (
         "host/modules",
-        "artifact batch broker client compression engine harness log mirror monitor net protocol",
+        "artifact batch broker client compression engine harness log mirror monitor net policy protocol",
     ),
     ("host/monitor", "net"),
     ("host/net", "protocol"),

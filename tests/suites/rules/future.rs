@@ -147,7 +147,7 @@ impl Place<'_> {
         let stored = self.stores("cards.eu", r#"{"pin":"1234"}"#)?;
         ensure!(stored.contains("pin") && !stored.contains("1234"), stored);
         let all = self.module("status --output json")?.success()?;
-        ensure!(all.contains("redact.mask.json") && !all.contains("$.pin"), all);
+        ensure!(all.contains("redact.mask.json") && all.contains("masking $.pin"), all);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use verbatim_broker::patterns::{Pattern, Patterns};
 use verbatim_modules::site::Site;
 use verbatim_modules::{
-    Bound, DeployError, Deployed, Deployment, Modules, Requester, Status, Swap, SwapError, Topics,
+    Bound, DeployError, Deployed, Deployment, ModeChange, Modules, Requester, Status, Swap, SwapError, Topics,
 };
 use verbatim_monitor::Health;
 
@@ -108,13 +108,10 @@ fn perform(
         Operation::Mode { name, topics, watch, dry_run, force } => {
             let only = (!topics.is_empty())
                 .then(|| select((&topics, &[]), Future::Kept(&name), choosing, requester));
-            deployed(only.transpose().and_then(|only| {
-                modules.change_mode(
-                    &verbatim_modules::ModeChange { name: &name, only, watch, dry_run, force },
-                    choosing,
-                    requester,
-                )
-            }))
+            let change = |only| ModeChange { name: &name, only, watch, dry_run, force };
+            deployed(
+                only.transpose().and_then(|only| modules.change_mode(&change(only), choosing, requester)),
+            )
         }
         Operation::Remove { name, topics, dry_run, .. } if topics.is_empty() => {
             deployed(modules.remove_or_check(&name, &[], dry_run, choosing, requester))

@@ -13,7 +13,7 @@ const WASI: (&str, &str) = ("wasi_snapshot_preview1", include_str!("wasi.wat"));
 const OF_RULE: &str = "verbatim:produce/record-path@";
 /// All that a rule may import. The component keeps only what the core module uses.
 const WORLD: &str = "package verbatim:wrapped;
-    world rule { include verbatim:produce/rule@1.1.0; include verbatim:registry/imports@1.0.0; }";
+    world rule { include verbatim:produce/rule@1.1.0; include verbatim:registry/imports@1.1.0; }";
 
 /// Returns the component. Adds the types of the contract to a rule whose compiler cannot include them.
 pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
