@@ -19,5 +19,6 @@ pub(crate) mod raw;
 mod refusals;
 mod round_trips;
 mod runbooks;
+pub(crate) mod secured;
 mod size;
 pub(crate) mod tls;

@@ -32,13 +32,25 @@ impl Worker {
     /// # Errors
     /// Fails if it ends or takes too long.
     pub fn start(tool: &Tool, kafka: &Kafka, folder: TempDir, settings: &str) -> anyhow::Result<Self> {
-        let (bootstrap, address) = (kafka.bootstrap(), free_address()?);
+        Self::start_command(Command::new(tool.program()), &kafka.bootstrap(), folder, settings)
+    }
+
+    /// Does the same with this command and this address.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_command(
+        mut command: Command,
+        bootstrap: &str,
+        folder: TempDir,
+        settings: &str,
+    ) -> anyhow::Result<Self> {
+        let address = free_address()?;
         let properties = format!(
             "bootstrap.servers={bootstrap}\nlisteners=http://{address}\nplugin.discovery=service_load\n{settings}\n"
         );
         fs::write(folder.path().join("properties"), properties)?;
         let log = File::create(folder.path().join("log"))?;
-        let mut command = Command::new(tool.program());
         // The command has its own options for Java.
         command.arg("properties").current_dir(&folder).env_remove(bench::JAVA_OPTIONS);
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;

@@ -1,4 +1,4 @@
-//! Libraries that cannot hide a new leader or coordinator move between clusters of two brokers, with their default settings.
+//! Libraries that cannot hide a new leader or coordinator move between clusters of several brokers, with their default settings.
 
 mod connect;
 mod routing;
@@ -15,7 +15,7 @@ use verbatim_tests::tools::Tool;
 use verbatim_tests::{BesideLog as _, announce, bench, soak, tools, wait_for};
 
 use self::connect::Connect;
-use crate::gateway::wire::Wire;
+use super::secured::{Secured, on_site};
 use crate::gateway_faults::application::Application;
 
 /// The programs of `tools/defaults`.
@@ -23,13 +23,17 @@ const LIBRARIES: [&str; 7] =
     ["sarama", "kafka-go", "kafkajs", "kafka-python-2.0", "kafka-python", "aiokafka", "java-2.4"];
 pub(super) const PARTITIONS: i32 = 4;
 
-/// Returns the clusters with their topics, and the programs of the libraries and of Connect.
-fn prepare() -> anyhow::Result<Option<(Plain, Vec<Tool>, Tool)>> {
+/// Returns the programs of the libraries and of Connect.
+fn programs() -> anyhow::Result<Option<(Vec<Tool>, Tool)>> {
     let found = LIBRARIES.map(|name| tools::find(&format!("defaults-{name}")));
     let Some(programs) = found.into_iter().collect::<anyhow::Result<Option<Vec<_>>>>()? else {
         return Ok(None);
     };
-    let Some(worker) = tools::find("connect-worker")? else { return Ok(None) };
+    Ok(tools::find("connect-worker")?.map(|worker| (programs, worker)))
+}
+
+/// Returns clusters without security, with their topics.
+fn prepare() -> anyhow::Result<Option<Plain>> {
     let Some(site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(None) };
     let broker = bench::client(site.active())?;
     for topic in LIBRARIES.into_iter().chain([connect::TOPIC]) {
@@ -37,12 +41,16 @@ fn prepare() -> anyhow::Result<Option<(Plain, Vec<Tool>, Tool)>> {
     }
     // Its records have an old timestamp.
     broker.create_topic(routing::TOPIC, PARTITIONS, &[("retention.ms", "-1")])?;
-    Ok(Some((site, programs, worker)))
+    Ok(Some(site))
 }
 
-fn start(site: &Plain, programs: &[Tool]) -> anyhow::Result<Vec<Application>> {
+fn start(
+    bootstrap: &str,
+    programs: &[Tool],
+    adapt: impl Fn(Command) -> Command,
+) -> anyhow::Result<Vec<Application>> {
     let started = LIBRARIES.iter().zip(programs).map(|(name, tool)| {
-        Application::start(name, Command::new(tool.program()).args([&site.gateway.bootstrap(), *name]))
+        Application::start(name, adapt(Command::new(tool.program())).args([bootstrap, name]))
     });
     started.collect()
 }
@@ -60,40 +68,52 @@ fn wave(kind: &str) -> String {
 #[test]
 #[ignore = "long: waits for a session at each restart"]
 fn all_libraries_restart_between_waves() -> anyhow::Result<()> {
-    let Some((site, programs, worker)) = prepare()? else { return Ok(()) };
-    let (mut connect, mut read) = (Connect::start(&worker, &site)?, [0; LIBRARIES.len()]);
+    let Some((programs, worker)) = programs()? else { return Ok(()) };
+    on_site(3, |site| {
+        let topics = [&LIBRARIES[..], &[connect::TOPIC]].concat();
+        restart_between_waves(
+            &Secured::prepare(site, &topics, PARTITIONS, &["worker", "connect-"])?,
+            &programs,
+            &worker,
+        )
+    })
+}
+
+fn restart_between_waves(secured: &Secured<'_>, programs: &[Tool], worker: &Tool) -> anyhow::Result<()> {
+    let (mut connect, mut read) = (Connect::start_secured(worker, secured)?, [0; LIBRARIES.len()]);
     let topics = format!("{},topic:{}", wave("topic"), connect::TOPIC);
     let groups = format!("{},{}", wave("group"), connect::GROUPS);
     for options in [&topics, &groups, &format!("--back {topics}"), ""] {
-        let all = start(&site, &programs)?;
+        let all = start(&secured.site.bootstrap, programs, |command| secured.logged_in(command))?;
         announce_waves(&all)?;
         all.iter().try_for_each(wait_for_progress).with_context(|| format!("before `{options}`"))?;
-        connect.feed_during(|| site.move_wave(options))?;
+        connect.feed_during(|| secured.move_wave(options))?;
         all.iter().try_for_each(wait_for_progress).with_context(|| format!("after `{options}`"))?;
         all.iter().try_for_each(|one| one.send(0, "stop"))?;
         for (one, read) in all.iter().zip(&mut read) {
             check(one).beside(one.name, || one.log())?;
             *read += i64::try_from(lines(one, "read")?.len())?;
-            wait_for("last commit", PATIENCE, || Ok((committed(&site, one.name)? == *read).then_some(())))
+            wait_for("last commit", PATIENCE, || Ok((committed(secured, one.name)? == *read).then_some(())))
                 .context(one.name)?;
         }
         drop(all);
-        connect = connect.restart(&worker, &site)?;
+        connect = connect.restart(worker, secured)?;
     }
     connect.check()
 }
 
-fn committed(site: &Plain, group: &'static str) -> anyhow::Result<i64> {
+fn committed(secured: &Secured<'_>, group: &'static str) -> anyhow::Result<i64> {
     let request = OffsetFetchRequest::default().with_group_id(GroupId(group.into())).with_topics(None);
-    let found = Wire::connect(site.gateway.broker(1)?)?.call(5, &request)?;
+    let found = secured.client()?.send((5, 5), &request)?;
     Ok(found.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.committed_offset).sum())
 }
 
 #[test]
 fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
-    let Some((mut site, programs, worker)) = prepare()? else { return Ok(()) };
-    let all = start(&site, &programs)?;
-    let connect = Connect::start(&worker, &site)?;
+    let Some((programs, worker)) = programs()? else { return Ok(()) };
+    let Some(mut site) = prepare()? else { return Ok(()) };
+    let all = start(&site.gateway.bootstrap(), &programs, |command| command)?;
+    let connect = Connect::start(&worker, &site.gateway.bootstrap())?;
     all.iter().try_for_each(wait_for_progress).context("before the first switch")?;
     for number in 1..=if soak() { 8 } else { 2 } {
         let command = site.migrate("--groups .* --yes")?;

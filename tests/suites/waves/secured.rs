@@ -3,31 +3,22 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use verbatim_sim::Random;
-use verbatim_tests::gateway::Timings;
-use verbatim_tests::kafka::STEADY;
 use verbatim_tests::kafka::target::User;
-use verbatim_tests::migration::live::{APPLICATIONS, Pipeline, Site};
+use verbatim_tests::migration::live::{Pipeline, Site};
 use verbatim_tests::migration::{Migrating, Mode, PATIENCE};
-use verbatim_tests::{announce, soak, tools, wait_for};
+use verbatim_tests::{announce, soak, wait_for};
 
 use super::mirror::Mirror;
-use crate::live::tls::{Authority, DOMAIN};
+use crate::live::secured::on_site;
 
 const SELECTION: &str = "--topics limited-.* --groups limited-.* --acls";
 
 #[test]
 fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
-    // It comes with the library that resolves the names.
-    let Some(_) = tools::find("haproxy")? else { return Ok(()) };
-    let Some(site) = Site::start_timed(Timings::Short, if soak() { 3 } else { 1 }, STEADY, STEADY)? else {
-        return Ok(());
-    };
-    site.run(|site| {
+    on_site(if soak() { 3 } else { 1 }, |site| {
         let folder = site.clusters.folder().to_owned();
-        add_logins(site)?;
-        let tls = Authority::create(&folder)?.variables();
-        site.use_one_port(DOMAIN)?;
-        let mut pipeline = Pipeline::start(&site.clusters.old.kafka, &site.bootstrap, &tls, &folder)?;
+        let mut pipeline =
+            Pipeline::start(&site.clusters.old.kafka, &site.bootstrap, &site.variables, &folder)?;
         pipeline.wait_for_progress()?;
         the_plan_has_four_waves(site)?;
         let (mut random, mut waves) =
@@ -53,17 +44,6 @@ fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
         announce(&format!("waves: all {records} records equal those of a run that has not moved"));
         Ok(())
     })
-}
-
-/// Lets each application log in at the gateways with its own name.
-fn add_logins(site: &Site) -> anyhow::Result<()> {
-    for (side, name) in ["old", "new"].into_iter().flat_map(|side| APPLICATIONS.map(|name| (side, name))) {
-        let folder = site.clusters.folder().join(side);
-        let (hidden, own) = (folder.join(".new"), folder.join(name).with_extension("properties"));
-        std::fs::copy(folder.join("limited.properties"), &hidden)
-            .and_then(|_| std::fs::rename(&hidden, own))?;
-    }
-    Ok(())
 }
 
 fn start_mirror(site: &Site) -> anyhow::Result<Mirror> {

@@ -1,3 +1,4 @@
+import java.io.StringReader;
 import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
@@ -14,6 +15,7 @@ public final class Defaults {
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> report(error));
         var properties = new Properties();
+        properties.load(new StringReader(System.getenv().getOrDefault("LIVE_PROPERTIES", "")));
         properties.put("bootstrap.servers", arguments[0]);
         properties.put("group.id", arguments[1]);
         properties.put("auto.offset.reset", "earliest");

@@ -1,10 +1,13 @@
 // KafkaJS; see README.md.
 
+const { readFileSync } = require('node:fs')
 const { setTimeout } = require('node:timers/promises')
 const { Kafka, logLevel } = require('kafkajs')
 
 const [bootstrap, topic] = process.argv.slice(2)
-const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING })
+const { LIVE_AUTHORITY: authority, LIVE_USER: username, LIVE_PASSWORD: password } = process.env
+const login = authority && { ssl: { ca: readFileSync(authority) }, sasl: { mechanism: 'plain', username, password } }
+const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.NOTHING, ...login })
 const fail = error => console.log('error', String(error).replaceAll('\n', ' '))
 let isStopped = false
 let mayRejoin = false

@@ -2,13 +2,24 @@
 
 import asyncio
 import logging
+import os
+import ssl
 import sys
 import threading
 import time
 
 bootstrap, name = sys.argv[1:]
 stop = threading.Event()
-consuming = {"bootstrap_servers": bootstrap, "group_id": name, "auto_offset_reset": "earliest"}
+connecting = {"bootstrap_servers": bootstrap}
+if authority := os.environ.get("LIVE_AUTHORITY"):
+    connecting |= {
+        "security_protocol": "SASL_SSL",
+        "ssl_context": ssl.create_default_context(cafile=authority),
+        "sasl_mechanism": "PLAIN",
+        "sasl_plain_username": os.environ["LIVE_USER"],
+        "sasl_plain_password": os.environ["LIVE_PASSWORD"],
+    }
+consuming = {**connecting, "group_id": name, "auto_offset_reset": "earliest"}
 
 
 def say(*words: object) -> None:
@@ -20,7 +31,7 @@ def run_kafka_python() -> None:
     from kafka import KafkaConsumer, KafkaProducer
 
     def write() -> None:
-        producer, count = KafkaProducer(bootstrap_servers=bootstrap), 0
+        producer, count = KafkaProducer(**connecting), 0
         while not stop.is_set():
             producer.send(name, b"%d" % count).add_errback(lambda error: say("error", repr(error)))
             count += 1
@@ -41,7 +52,7 @@ async def run_aiokafka() -> None:
     from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
     async def write() -> None:
-        async with AIOKafkaProducer(bootstrap_servers=bootstrap) as producer:
+        async with AIOKafkaProducer(**connecting) as producer:
             results = []
             while not stop.is_set():
                 results.append(await producer.send(name, b"%d" % len(results)))

@@ -1,4 +1,6 @@
+import java.io.StringReader;
 import java.util.HashMap;
+import java.util.Properties;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
 import org.apache.flink.configuration.Configuration;
@@ -11,6 +13,8 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
 /**
  * Copies the topic "in" to "out" exactly once: BOOTSTRAP FOLDER CHECKPOINT-SECONDS [SAVEPOINT].
+ *
+ * <p>The variable LIVE_PROPERTIES can contain the properties of a login.
  *
  * <p>A line of input stops the job, which then prints "savepoint PATH". Any failure ends it.
  */
@@ -32,11 +36,14 @@ public final class Copy {
         if (arguments.length > 3) {
             settings.put("execution.state-recovery.path", arguments[3]);
         }
+        var login = new Properties();
+        login.load(new StringReader(System.getenv().getOrDefault("LIVE_PROPERTIES", "")));
         var text = new SimpleStringSchema();
-        var source = KafkaSource.<String>builder().setBootstrapServers(bootstrap).setTopics("in").setGroupId("copy");
+        var source = KafkaSource.<String>builder().setBootstrapServers(bootstrap).setProperties(login).setTopics("in").setGroupId("copy");
         var records = KafkaRecordSerializationSchema.<String>builder().setTopic("out").setValueSerializationSchema(text);
         var sink = KafkaSink.<String>builder()
             .setBootstrapServers(bootstrap)
+            .setKafkaProducerConfig(login)
             .setRecordSerializer(records.build())
             .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
             .setTransactionalIdPrefix("copy");

@@ -2,16 +2,17 @@
 
 use crate::direct_applications::connect::SETTINGS;
 use crate::gateway_faults::repeat_during;
+use crate::live::secured::Secured;
 use anyhow::ensure;
 use serde_json::json;
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_tests::connect::Worker;
 use verbatim_tests::migration::PATIENCE;
-use verbatim_tests::migration::live::Plain;
 use verbatim_tests::tools::Tool;
 use verbatim_tests::{BesideLog as _, wait_for};
 
@@ -25,8 +26,20 @@ pub(super) struct Connect {
 }
 
 impl Connect {
-    pub(super) fn start(tool: &Tool, site: &Plain) -> anyhow::Result<Self> {
-        let worker = start_worker(tool, site, TempDir::new()?)?;
+    pub(super) fn start(tool: &Tool, bootstrap: &str) -> anyhow::Result<Self> {
+        Self::copy_with(Worker::start_command(
+            Command::new(tool.program()),
+            bootstrap,
+            TempDir::new()?,
+            SETTINGS,
+        )?)
+    }
+
+    pub(super) fn start_secured(tool: &Tool, secured: &Secured<'_>) -> anyhow::Result<Self> {
+        Self::copy_with(secured_worker(tool, secured, TempDir::new()?)?)
+    }
+
+    fn copy_with(worker: Worker) -> anyhow::Result<Self> {
         let connect =
             Self { input: File::create(worker.folder().join("input"))?, worker, lines: AtomicUsize::new(0) };
         let source = json!({"connector.class": "FileStreamSource", "file": "input", "topic": TOPIC});
@@ -35,14 +48,14 @@ impl Connect {
         connect.add_sink("early").map(|()| connect)
     }
 
-    pub(super) fn restart(mut self, tool: &Tool, site: &Plain) -> anyhow::Result<Self> {
+    pub(super) fn restart(mut self, tool: &Tool, secured: &Secured<'_>) -> anyhow::Result<Self> {
         self.wait_for_sink("early")?;
         self.worker.stop()?;
         let folder = TempDir::new()?;
         for name in ["input", "early"] {
             fs::rename(self.worker.folder().join(name), folder.path().join(name))?;
         }
-        self.worker = start_worker(tool, site, folder)?;
+        self.worker = secured_worker(tool, secured, folder)?;
         self.feed().and_then(|()| self.wait_for_sink("early")).map(|()| self)
     }
 
@@ -83,11 +96,14 @@ impl Connect {
     }
 }
 
-fn start_worker(tool: &Tool, site: &Plain, folder: TempDir) -> anyhow::Result<Worker> {
-    Worker::start(
-        tool,
-        site.active(),
+fn secured_worker(tool: &Tool, secured: &Secured<'_>, folder: TempDir) -> anyhow::Result<Worker> {
+    let logins = secured.login.lines().map(|line| format!("\n{line}\nproducer.{line}\nconsumer.{line}"));
+    let settings =
+        SETTINGS.replace("replication.factor=1", "replication.factor=3") + &String::from_iter(logins);
+    Worker::start_command(
+        secured.logged_in(Command::new(tool.program())),
+        &secured.site.bootstrap,
         folder,
-        &format!("{SETTINGS}\nbootstrap.servers={}", site.gateway.bootstrap()),
+        &settings,
     )
 }

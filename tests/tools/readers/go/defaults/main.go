@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"os"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/IBM/sarama"
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl/plain"
 )
 
 var isStopped atomic.Bool
@@ -34,6 +37,19 @@ func check(err error) {
 	}
 }
 
+// security returns the settings of TLS, or nil, and the login.
+func security() (*tls.Config, plain.Mechanism) {
+	file, isSecured := os.LookupEnv("LIVE_AUTHORITY")
+	if !isSecured {
+		return nil, plain.Mechanism{}
+	}
+	authority, err := os.ReadFile(file)
+	check(err)
+	trusted := x509.NewCertPool()
+	trusted.AppendCertsFromPEM(authority)
+	return &tls.Config{RootCAs: trusted}, plain.Mechanism{Username: os.Getenv("LIVE_USER"), Password: os.Getenv("LIVE_PASSWORD")}
+}
+
 type reader struct{}
 
 func (reader) Setup(sarama.ConsumerGroupSession) error   { return nil }
@@ -50,6 +66,10 @@ func (reader) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.Con
 func runSarama(brokers []string, name string) {
 	config := sarama.NewConfig()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if trust, login := security(); trust != nil {
+		config.Net.TLS.Enable, config.Net.TLS.Config = true, trust
+		config.Net.SASL.Enable, config.Net.SASL.User, config.Net.SASL.Password = true, login.Username, login.Password
+	}
 	producer, err := sarama.NewAsyncProducer(brokers, config)
 	check(err)
 	go func() {
@@ -72,6 +92,11 @@ func runSarama(brokers []string, name string) {
 }
 
 func runKafkaGo(brokers []string, name string) {
+	if trust, login := security(); trust != nil {
+		transport := kafka.DefaultTransport.(*kafka.Transport)
+		transport.TLS, transport.SASL = trust, login
+		kafka.DefaultDialer.TLS, kafka.DefaultDialer.SASLMechanism = trust, login
+	}
 	go func() {
 		writer, count := &kafka.Writer{Addr: kafka.TCP(brokers...), Topic: name}, 0
 		for !isStopped.Load() {
