@@ -104,7 +104,11 @@ impl DirectTarget {
         let copy_id = self.claims.cluster.partition(copy, false).await?.topic_id;
         let former = Copies::of(&self.claims).describe(&[&copy.topic]).await?.remove(&copy.topic);
         let is_copied = !source.is_promoted && source.source_topic_id == copy_id;
-        Ok(is_copied || source.replaces(id, (copy_id, former.as_ref())))
+        // After a return, it may be a copy again before this mirror has noticed.
+        let is_copy_again = former
+            .as_ref()
+            .is_some_and(|former| former.promoted_at.is_none() && former.source_topic_id == id);
+        Ok(is_copied || is_copy_again || source.replaces(id, (copy_id, former.as_ref())))
     }
 
     async fn is_empty(&self, found: &TopicInfo) -> Result<bool, PartitionError> {
