@@ -41,7 +41,7 @@ const KNOWS: &[(&str, &str)] = &[
     ("guest/kit", "batch contract policy"),
     ("guest/paths", ""),
     ("guest/policy", "batch contract"),
-    ("guest/redact", "kit paths"),
+    ("guest/redact", "kit"),
     (
         "host",
         "admin batch broker cli client compression engine harness log mirror modules monitor net protocol wire",

@@ -187,13 +187,7 @@ impl Modules {
         };
         let future = future::described("and covers", name, &selection.patterns(topics));
         let text = if dry_run {
-            let mut all = selection::users(name, context.0);
-            all.extend(deployment.topics.iter().cloned());
-            let judged = Judged { topics: all.len(), normal: Vec::from_iter(all), ..Judged::default() };
-            format!(
-                "{name}: {} can be deployed, and would judge {judged}{future}; nothing was changed",
-                described(&module)
-            )
+            foreseen((name, &module), &deployment.topics, &future, context.0)
         } else {
             selection.apply()?;
             selection.confirm(name, context)?;
@@ -337,6 +331,17 @@ impl Modules {
         let serves = self.get(name).map(|named| Served::new(&named.slot.current()));
         Deployed { name: name.to_owned(), serves, topics: topics.to_vec(), shadow: None, text }
     }
+}
+
+/// Describes the result of a dry run.
+fn foreseen((name, module): (&str, &Module), added: &[String], future: &str, topics: &dyn Topics) -> String {
+    let mut all = selection::users(name, topics);
+    all.extend(added.iter().cloned());
+    let judged = Judged { topics: all.len(), normal: Vec::from_iter(all), ..Judged::default() };
+    format!(
+        "{name}: {} can be deployed, and would judge {judged}{future}; nothing was changed",
+        described(module)
+    )
 }
 
 fn in_use(name: &str, users: &BTreeSet<String>) -> DeployError {

@@ -8,7 +8,7 @@ use verbatim_tests::run::Output;
 use super::{FOREVER, Folder, INVALID_RECORD, KEY, PAGE, REWRITE, fails, values, write};
 use crate::inventory::check;
 
-pub(crate) const TOPICS: [&str; 3] = ["watched", "watched-too", "observed"];
+pub(crate) const TOPICS: [&str; 3] = ["viewed", "viewed-too", "observed"];
 
 #[test]
 fn a_host_watches_and_enforces() -> anyhow::Result<()> {
@@ -22,11 +22,11 @@ fn a_host_watches_and_enforces() -> anyhow::Result<()> {
     host.stop()?;
 
     let host = home.start()?;
-    host.create_topic("watched-later", 1, &[FOREVER])?;
+    host.create_topic("viewed-later", 1, &[FOREVER])?;
     let client = Client::connect(host.address())?;
-    ensure!(stored(&client, "watched", "a")? == "a" && stored(&client, "watched-later", "a")? == "a");
+    ensure!(stored(&client, "viewed", "a")? == "a" && stored(&client, "viewed-later", "a")? == "a");
     folder.at(&host, &["enforce", "watcher"])?.success()?;
-    ensure!(stored(&client, "watched-later", "a")? == "a!", "the topic lacks the permission for changes");
+    ensure!(stored(&client, "viewed-later", "a")? == "a!", "the topic lacks the permission for changes");
     host.stop()
 }
 
@@ -37,21 +37,21 @@ pub(crate) fn watch_and_enforce(
     get: &dyn Fn(&str) -> anyhow::Result<String>,
 ) -> anyhow::Result<()> {
     let deploy =
-        format!("deploy suffix.wasm --name watcher --topics watched.* --future-topics --config {KEY}");
+        format!("deploy suffix.wasm --name watcher --topics viewed.* --future-topics --config {KEY}");
     fails(module(&format!("{deploy} --config suffix.verbatim.mode=look")), "must be watch or enforce")?;
-    check(module(&format!("{deploy} --watch"))?, 0, &["it only watches watched"])?;
+    check(module(&format!("{deploy} --watch"))?, 0, &["it only watches viewed"])?;
     module("deploy bundled:redact --name observer --topics observed --mask $.card --watch")?.success()?;
     let card = r#"{"card":"secret"}"#;
-    for (topic, all) in [("watched", ["secret", "drop", "boom"]), ("observed", [card, "{}", "secret"])] {
+    for (topic, all) in [("viewed", ["secret", "drop", "boom"]), ("observed", [card, "{}", "secret"])] {
         for value in all {
             ensure!(stored(client, topic, value)? == value);
         }
     }
     let (status, metrics, page) = (module("status")?.success()?, get("/metrics")?, get("/status.json")?);
     for (topic, verdict) in [
-        ("watched", "change"),
-        ("watched", "drop"),
-        ("watched", "fail"),
+        ("viewed", "change"),
+        ("viewed", "drop"),
+        ("viewed", "fail"),
         ("observed", "change"),
         ("observed", "refuse"),
     ] {
@@ -71,13 +71,13 @@ pub(crate) fn watch_and_enforce(
     );
 
     // The trial would find the dropped record among the recent ones.
-    ensure!(write(client, "watched", &["a"; 20])?.error_code == 0);
+    ensure!(write(client, "viewed", &["a"; 20])?.error_code == 0);
     check(module("enforce watcher --dry-run")?, 0, &["it would have refused 1 record"])?;
-    ensure!(stored(client, "watched", "a")? == "a");
-    module("enforce watcher --topics watched")?.success()?;
-    ensure!(stored(client, "watched", "a")? == "a!" && stored(client, "watched-too", "a")? == "a");
+    ensure!(stored(client, "viewed", "a")? == "a");
+    module("enforce watcher --topics viewed")?.success()?;
+    ensure!(stored(client, "viewed", "a")? == "a!" && stored(client, "viewed-too", "a")? == "a");
     module("watch watcher")?.success()?;
-    ensure!(stored(client, "watched", "a")? == "a");
+    ensure!(stored(client, "viewed", "a")? == "a");
     fails(module("enforce watcher --topics observed"), "not deployed to any of these topics")?;
 
     module("enforce observer")?.success()?;
