@@ -43,6 +43,8 @@ pub struct Question {
     /// The arrival of the request. A "no" from before it does not count, because producers register a schema just before they use it.
     pub since_ms: i64,
     pub wanted: Wanted,
+    /// True for a watched rule, to which an old answer is better than none.
+    pub cannot_wait: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -44,17 +44,25 @@ pub(crate) fn review<P: Partition>(
         Ok(plan) if !plan.appends.is_empty() => plan,
         verdict => return Judged { call, partition, verdict },
     };
-    let mut ask = |batches, mut partition: P| {
+    let mut ask = |batches, validate_records, mut partition: P| {
         partition.start_over();
-        rule(Call { policy: call.policy.clone(), entries: Vec::new(), batches, ..call }, partition)
+        rule(
+            Call {
+                policy: verbatim_contract::Policy { validate_records, ..call.policy.clone() },
+                entries: Vec::new(),
+                batches,
+                ..call
+            },
+            partition,
+        )
     };
     let originals = is_validator.then(|| unmasked(&call, &plan, &mut partition)).flatten();
     let stored = || plan.appends.iter().map(|placed| as_stored(&call, placed)).collect();
     let own = match originals {
-        None => ask(stored(), partition),
-        Some(originals) => match ask(originals, partition) {
-            // Its changes of the originals would undo the masks.
-            own if has_changes(&own) => ask(stored(), own.partition),
+        None => ask(stored(), true, partition),
+        Some(originals) => match ask(originals, true, partition) {
+            // Its changes of the originals would undo the masks, so it masks the stored records too, without validating them.
+            own if has_changes(&own) => ask(stored(), false, own.partition),
             own => own,
         },
     };
@@ -152,13 +160,12 @@ pub(crate) fn plan_of(call: &Call, appends: Vec<Placed>) -> Plan {
     }
 }
 
-/// Returns a batch as it would be stored. Copies it only if it differs from the received one.
+/// Returns a batch with the records and the decoded header that would be stored. Copies it only if its records have changed.
 pub(crate) fn as_stored(call: &Call, placed: &Placed) -> Incoming {
-    let is_same = |batch: &&Incoming| {
-        let parts = batch.bytes.split_at_checked(HEADER_LEN);
-        parts.is_some_and(|(head, payload)| head == placed.head && std::ptr::eq(payload, &*placed.payload))
-    };
     let received = usize::try_from(placed.index).ok().and_then(|index| call.batches.get(index));
-    let copy = || Incoming::sealed(placed.header, Bytes::from([&placed.head[..], &placed.payload].concat()));
-    received.filter(is_same).cloned().unwrap_or_else(copy)
+    let same = received.filter(|_| replaced(call, placed).is_none()).map(|batch| batch.bytes.clone());
+    Incoming::sealed(
+        placed.header,
+        same.unwrap_or_else(|| Bytes::from([&placed.head[..], &placed.payload].concat())),
+    )
 }

@@ -163,7 +163,8 @@ impl Modules {
         if let Some(site) = topics.site().filter(|_| !watched.is_empty()) {
             site.check_releases(WATCHING, deployment.dry_run, requester).map_err(DeployError::Invalid)?;
         }
-        selection.warn_of_endings((name, own), |_| true, requester);
+        selection.check_aliases((name, own), self, topics)?;
+        selection.warn_of_endings((name, own), self, |_| true, requester);
         let cluster = topics.host().filter(|host| host.is_in_cluster()).map(ModuleUsage::of_cluster);
         let on_all_hosts = topics.site().is_some_and(Site::is_in_cluster);
         let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
@@ -203,7 +204,7 @@ impl Modules {
         let text = match watched.len() {
             0 => text,
             count => format!(
-                "{text}; it only watches {}: see `verbatim module status`, and then run `verbatim module enforce {name}`",
+                "{text}; it only watches {}, and refuses or masks nothing there: see `verbatim module status`, and then run `verbatim module enforce {name}`",
                 first_of(&watched, count)
             ),
         };
@@ -312,6 +313,14 @@ impl Modules {
         let users = selection::users(name, topics);
         let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
         let mut selection = Selection::removing(name, (&from, scope), self, topics)?;
+        if let Some(named) = self.get(name) {
+            selection.warn_of_endings(
+                (name, &named.slot.current().module().inspect().description.name),
+                self,
+                |_| true,
+                requester,
+            );
+        }
         let existing = (!from.is_empty()).then(|| first_of(&from, from.len()));
         let later = selection.changes_patterns().then(|| format!("future topics that match `{scope}`"));
         let named = Vec::from_iter(existing.into_iter().chain(later)).join(", or ");

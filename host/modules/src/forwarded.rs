@@ -11,9 +11,11 @@ use bytes::Bytes;
 use verbatim_batch::{HEADER_LEN, Header, crc_matches, reseal};
 use verbatim_broker::TopicKeys;
 use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_broker::properties::{module, rules, selects};
 use verbatim_client::cluster::Partition;
 use verbatim_engine::contract::{Framing, Position, Request};
 use verbatim_engine::registry::Awaited;
+use verbatim_engine::watch::{MODE_KEY, WATCH};
 use verbatim_engine::{
     Call, Denied, Failure, Judge as _, Judged, Native, Placed, RefusedRecord, SlotJudge, fuse, refusal_code,
 };
@@ -53,7 +55,12 @@ impl Selection {
 
 /// Lets a topic go on without a module that is not in service, if it only watches.
 pub fn skip_if_watched(name: &str, properties: &mut Properties) {
-    if is_watched(properties, name) {
+    // Under a name of the operator's choice, it is unknown which keys are its own.
+    let watching = properties.iter().filter(|(key, mode)| key.ends_with(MODE_KEY) && *mode == WATCH).count();
+    let selected = rules(properties).count() + usize::from(module(properties) != DEFAULT_MODULE);
+    if selects(properties, name) && watching == selected && watching > 0 {
+        properties.clear();
+    } else if is_watched(properties, name) {
         deselect(name, &BTreeMap::new(), properties);
     }
 }

@@ -115,3 +115,21 @@ pub(crate) fn deselect(name: &str, names: &BTreeMap<String, String>, properties:
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(pairs: &[(&str, &str)]) -> Properties {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_removal_deletes_only_the_keys_of_its_module() {
+        let names = map(&[("retention", "retention"), ("v2", "retention.v2")]);
+        let kept = [("retention.ms", "-1"), (MODULE, "v2"), ("retention.v2.key", "a")];
+        let mut properties = map(&[&kept[..], &[(RULES, "retention"), ("retention.key", "b")]].concat());
+        deselect("retention", &names, &mut properties);
+        assert_eq!(properties, map(&kept));
+    }
+}

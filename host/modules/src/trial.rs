@@ -61,8 +61,12 @@ struct IfEnforced<'a>(&'a dyn Requester);
 
 impl Requester for IfEnforced<'_> {
     fn report(&self, step: String) {
-        let text = step.trim_start_matches("warning: ").trim_start_matches("note: ");
-        self.0.report(format!("note: once it is enforced, {text}"));
+        let text = step.trim_start_matches("warning: ");
+        self.0.report(if step.starts_with("note: ") {
+            step
+        } else {
+            format!("note: once it is enforced, {text}")
+        });
     }
 
     fn is_disconnected(&self) -> bool {
@@ -200,7 +204,7 @@ impl Trial<'_> {
         self.module.check_registry(keys).map_err(|cause| SwapError::Suite {
             suite: TRIAL,
             failed: format!(
-                "{cause}. Correct this, or accept with --force that all writes wait for the registry"
+                "{cause}. Correct this, or accept with --force that records with uncached schemas wait for the registry"
             ),
         })
     }

@@ -39,11 +39,11 @@ fn a_deployment_shows_its_effect() -> anyhow::Result<()> {
     for (options, expected) in [
         (
             "pa.* --config redact.mask.json=$.mail --output json",
-            "warning: on pay, redact stops masking $.card",
+            "warning: on pay, this ends what redact does now: masking $.card",
         ),
         (
             "people-eu.* --future-topics --mask $.mail",
-            "both `people.*` and `people-eu.*`, redact stops masking $.card",
+            "both `people.*` and `people-eu.*`, this ends what redact does now: masking $.card",
         ),
         (
             "avro --config redact.mask.keys=a --config redact.mask.keys=b",

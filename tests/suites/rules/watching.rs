@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use verbatim_tests::client::Client;
-use verbatim_tests::host::Home;
+use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::Output;
 
 use super::{FOREVER, Folder, INVALID_RECORD, KEY, PAGE, REWRITE, fails, values, write};
@@ -19,6 +19,7 @@ fn a_host_watches_and_enforces() -> anyhow::Result<()> {
     watch_and_enforce(&module, &Client::connect(host.address())?, &|path| {
         crate::metrics::get(host.metrics_address()?, path)
     })?;
+    overlaps_stay_enforced(&host, &module)?;
     host.stop()?;
 
     let host = home.start()?;
@@ -28,6 +29,24 @@ fn a_host_watches_and_enforces() -> anyhow::Result<()> {
     folder.at(&host, &["enforce", "watcher"])?.success()?;
     ensure!(stored(&client, "viewed-later", "a")? == "a!", "the topic lacks the permission for changes");
     host.stop()
+}
+
+fn overlaps_stay_enforced(
+    host: &Host,
+    module: &dyn Fn(&str) -> anyhow::Result<Output>,
+) -> anyhow::Result<()> {
+    for (topics, options) in [("pay.*", "? --watch"), ("pay-eu.*", "!"), ("pa.*", "? --watch")] {
+        module(&format!(
+            "deploy suffix.wasm --future-topics --topics {topics} --config suffix.suffix={options}"
+        ))?
+        .success()?;
+    }
+    ["pay-eu", "pay-us"].iter().try_for_each(|topic| host.create_topic(topic, 1, &[FOREVER]))?;
+    fails(module("deploy suffix.wasm --name next --topics pay-eu --watch"), "share one mode")?;
+    fails(module("enforce suffix --topics pay-us,pay-later"), "topics=`pay-later`")?;
+    let client = Client::connect(host.address())?;
+    ensure!(stored(&client, "pay-eu", "a")? == "a!" && stored(&client, "pay-us", "a")? == "a");
+    Ok(())
 }
 
 /// Runs with the [`TOPICS`] of a host or gateway.
@@ -64,7 +83,7 @@ pub(crate) fn watch_and_enforce(
             "{topic}, {verdict}: {status}"
         );
     }
-    ensure!(status.contains("only watches observed; masking $.card"), status);
+    ensure!(status.contains("only watches observed; not yet masking $.card"), status);
     ensure!(
         [&status, &metrics, &page].iter().all(|text| !text.contains("secret") && !text.contains("boom")),
         status
@@ -85,7 +104,7 @@ pub(crate) fn watch_and_enforce(
         stored(client, "observed", card)? == r#"{"card":"***"}"#
             && write(client, "observed", &["no"])?.error_code == INVALID_RECORD
     );
-    check(module("watch observer")?, 0, &["warning: on observed, observer stops", "masking $.card"]).map(drop)
+    check(module("watch observer")?, 0, &["warning: on observed, this ends", "masking $.card"]).map(drop)
 }
 
 /// Writes a value, and returns what is stored in its place.

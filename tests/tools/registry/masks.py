@@ -28,9 +28,9 @@ PROTO = """name: "pay.proto" syntax: "proto3" message_type { name: "Pay"
     field { name: "age" number: 3 type: TYPE_INT32 label: LABEL_OPTIONAL } }"""
 
 
-def avro(card="card"):
+def avro(card="card", doc=""):
     fields = [{"name": name, "type": "string"} for name in ("shop", card)] + [{"name": "age", "type": "int"}]
-    text = json.dumps({"type": "record", "name": "Pay", "fields": fields})
+    text = json.dumps({"type": "record", "name": "Pay", "doc": doc, "fields": fields})
     return AvroSerializer(registry, text), AvroDeserializer(registry)
 
 
@@ -103,6 +103,8 @@ def watch_and_enforce():
     deploy("--registry", url, "--watch")
     for topic, value in VALUES.items():
         assert send(legacy, topic, value[:-1])[0][0] is None
+    topic = f"{prefix}-avro"
+    send(shop, topic, avro(doc="not fetched yet")[0](PAYMENT, context(topic)), 99)
     status = module("status")
     refusals = [line for line in status.splitlines() if " refuse " in line]
     assert len(refusals) == 3 and all("legacy at" in line for line in refusals), status
@@ -137,9 +139,10 @@ def a_renamed_field_waits():
 
 def redact_follows_the_validation():
     topic = f"{prefix}-json"
-    deploy("--unmask", "$.card,$.age", topics=topic)
-    module("deploy", "bundled:redact", "--topics", topic, "--mask", "$.age")
-    assert send(legacy, topic, VALUES[topic])[0][0] is None
+    deploy("--unmask", "$.age", topics=topic)
+    assert "may not read" in module("deploy", "bundled:redact", "--topics", topic, "--mask", "$.age")
+    consumer.assign([TopicPartition(topic, 0, send(legacy, topic, VALUES[topic])[0][1])])
+    assert json.loads(consumer.poll(60).value()[5:]) == {"shop": "north", "card": "0", "age": "***"}
     assert send(legacy, topic, VALUES[topic].replace(b"41}", b"[]}"))[0][0] == KafkaError.INVALID_RECORD
 
 

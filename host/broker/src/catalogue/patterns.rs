@@ -12,10 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use verbatim_engine::watch::{MODE_KEY, WATCH};
 use verbatim_protocol::names::{HOSTS_TOPIC, is_topic_name};
 
 pub use self::expression::{Expression, Scope};
-use super::properties::{DEFAULT_MODULE, MODULE, REWRITE, RULES, is_own, module, rules};
+use super::properties::{DEFAULT_MODULE, MODULE, REWRITE, RULES, is_own, module, rules, selects};
 use super::topic::Topic;
 use super::values::Values;
 
@@ -52,6 +53,10 @@ impl Pattern {
         reaches(&self.topics, topic)
             && !self.exclude.iter().any(|one| one.matches(topic))
             && !self.exempt.iter().any(|scope| scope.matches(topic))
+    }
+
+    pub fn only_watches(&self) -> bool {
+        self.keys.iter().any(|(key, value)| key.ends_with(MODE_KEY) && value == WATCH)
     }
 
     pub fn key(&self) -> String {
@@ -178,6 +183,12 @@ impl Patterns {
     pub fn cover(&self, topic: &str, values: &mut Values) -> Result<(), String> {
         let (mut covering, mut result) =
             (Vec::from_iter(self.iter().filter(|one| one.covers(topic))), Ok(()));
+        // A pattern that only watches must not switch a module off, or give it other keys.
+        let enforced =
+            BTreeSet::from_iter(covering.iter().filter(|one| !one.only_watches()).map(|one| &one.module));
+        covering.retain(|one| {
+            !one.only_watches() || !enforced.contains(&one.module) && !selects(values, &one.module)
+        });
         covering.sort_by_key(|pattern| pattern.first);
         covering.retain(|pattern| {
             let conflict =

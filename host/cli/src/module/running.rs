@@ -230,13 +230,18 @@ fn below(value: &Value) -> Vec<String> {
 fn topics(module: &Value) -> impl Iterator<Item = String> {
     let mut sets = BTreeMap::<_, Vec<_>>::new();
     for topic in module.get("topics").map(items).unwrap_or_default() {
+        let (verb, would) = if shown(topic.get("mode")) == "watch" {
+            ("only watches", "not yet ")
+        } else {
+            ("is enforced on", "")
+        };
         let masks = topic
             .get("masks")
             .map(items)
             .unwrap_or_default()
             .iter()
-            .map(|mask| format!("; {}", shown(Some(mask))));
-        let verb = if shown(topic.get("mode")) == "watch" { "only watches" } else { "is enforced on" };
+            .map(|mask| format!("; {would}{}", shown(Some(mask))));
+
         sets.entry((verb, String::from_iter(masks))).or_default().push(shown(topic.get("topic")));
     }
     sets.into_iter().map(|((verb, masks), topics)| format!("  {verb} {}{masks}", topics.join(", ")))

@@ -99,6 +99,13 @@ impl Lookups {
         self.findings.report(severity, text);
     }
 
+    /// Returns true if a schema of this request has this word.
+    pub(super) fn has_in_schemas(&self, word: &str) -> bool {
+        self.found.values().any(|(schema, _)| {
+            schema.text.contains(word) || schema.references.iter().any(|(_, text)| text.contains(word))
+        })
+    }
+
     fn find(&mut self, id: u32) -> Result<&mut (Arc<Schema>, bool), Missing> {
         if !self.found.contains_key(&id) {
             self.ask(id, self.subjects.get(&id).cloned())?;

@@ -122,6 +122,10 @@ impl Rule {
         };
         let mut keys = without(&self.name, &partition.keys(&self.name));
         keys.retain(|(key, _)| key != MODE_KEY);
+        if !call.policy.validate_records && self.name == "schema-registry" {
+            keys.retain(|(key, _)| key != "check");
+            keys.insert(0, ("check".to_owned(), "id".to_owned()));
+        }
         let registry = take_address(&self.linked, &self.name, &mut keys).map_err(misconfigured)?;
         let _running = live.begin(&self.engine, call.record_count());
         if registry.is_some() || self.configured.as_ref() != Some(&keys) {
@@ -136,10 +140,18 @@ impl Rule {
             );
             let registries = self.engine.registries().filter(|_| topic.is_some()).cloned();
             let topic = topic.unwrap_or_default();
-            Lookups::new(registries, Question { registry, topic, since_ms, ..Question::default() })
+            Lookups::new(
+                registries,
+                Question { registry, topic, since_ms, cannot_wait: is_watched, ..Question::default() },
+            )
         }));
         let mut review = batch::Review::new(live, call, partition, &mut self.refused);
-        review.watched = is_watched.then_some((&self.name, findings));
+        review.watched = is_watched.then(|| batch::Watched {
+            described: &self.name,
+            keys: self.configured.as_deref().unwrap_or_default(),
+            findings,
+            lacks_schema: false,
+        });
         let appends = (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect();
         (self.trapped_on, self.awaited) = (review.trapped_on, review.awaited);
         for (severity, text) in live.offer(None).into_iter().flat_map(|lookups| lookups.findings.reports) {

@@ -52,7 +52,7 @@ impl Watching {
                 let data = batch.and_then(|batch| partition.inflated(index, batch).ok()).unwrap_or_default();
                 findings.count_rest(
                     Outcome::Refuse,
-                    without_data(&self.described, &refusal.text, &data),
+                    without_data(&self.described, &refusal.text, &data, |_| false),
                     all,
                 );
             }

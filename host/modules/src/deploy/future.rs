@@ -99,7 +99,11 @@ impl Future {
                 return Some((new.as_topic().0, old.keys.clone(), new.keys.clone()));
             }
             let after = old.keys.clone().into_iter().chain(new.keys.clone()).collect();
-            (old.topics.may_overlap(&new.topics) && !excludes(old, new) && !excludes(new, old)).then(|| {
+            (!new.only_watches()
+                && old.topics.may_overlap(&new.topics)
+                && !excludes(old, new)
+                && !excludes(new, old))
+            .then(|| {
                 (
                     format!("future topics that match both `{}` and `{}`", old.topics, new.topics),
                     old.keys.clone(),

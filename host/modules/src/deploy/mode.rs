@@ -13,7 +13,6 @@ use super::future::Future;
 use super::selection::{self, Selection};
 use super::{DeployError, Deployed};
 use crate::in_progress::Requester;
-use crate::keys::is_watched;
 use crate::site::{Edit, Properties, WATCHING};
 use crate::swap::try_lock;
 use crate::topics::{Topics, patterns};
@@ -22,6 +21,7 @@ use crate::{Modules, Swap, protections};
 /// The age up to which a watched refusal is worth a warning, and the number of such warnings.
 const RECENT_MS: i64 = 3_600_000;
 const WARNINGS_MAX: usize = 10;
+const NOT_DEPLOYED: &str = "the module is not deployed to any of these topics: see `verbatim module status`";
 
 /// The parameters of [`Modules::change_mode`].
 #[doc(hidden)]
@@ -57,13 +57,13 @@ impl Modules {
         let (names, mut selection) = change.selection(described, topics)?;
         let checked = selection.checked();
         if checked.is_empty() || name == DEFAULT_MODULE {
-            return Err(DeployError::Invalid(format!(
-                "the module is not deployed to any of these topics: see `verbatim module status`, name=`{name}`"
-            )));
+            return Err(DeployError::Invalid(format!("{NOT_DEPLOYED}, name=`{name}`")));
         } else if watch {
+            selection.check_aliases((name, described), self, topics)?;
             site.check_releases(WATCHING, dry_run, requester).map_err(DeployError::Invalid)?;
             selection.warn_of_endings(
                 (name, described),
+                self,
                 |before| !protections::masks(before, described).is_empty(),
                 requester,
             );
@@ -103,18 +103,22 @@ impl ModeChange<'_> {
                 .as_ref()
                 .is_none_or(|(_, scope)| scope.topics.iter().any(|one| one.contains(&pattern.topics)))
         };
-        let (mut meant, others): (Vec<_>, Vec<_>) =
-            patterns(topics).of(self.name).cloned().partition(is_meant);
-        // Earlier releases do not know the key, so it stays only where it must override a pattern.
-        let overrides = others.iter().any(|pattern| is_watched(&pattern.keys, described));
-        let (name, key, mode) = (
-            self.name.to_owned(),
-            mode_key(described),
-            if self.watch { Some(WATCH) } else { overrides.then_some(ENFORCE) },
-        );
+        let mut meant =
+            Vec::from_iter(patterns(topics).of(self.name).filter(|pattern| is_meant(pattern)).cloned());
+        let mut given = self.only.iter().flat_map(|(_, scope)| &scope.topics);
+        if let Some(unused) = given.find(|one| {
+            !names.iter().any(|topic| one.matches(topic))
+                && !meant.iter().any(|pattern| one.contains(&pattern.topics))
+        }) {
+            return Err(DeployError::Invalid(format!(
+                "{NOT_DEPLOYED}; for topics that do not exist yet, name their whole pattern, topics=`{unused}`"
+            )));
+        }
+        // Earlier releases do not know the key, so an enforced module has none.
+        let (name, key, watch) = (self.name.to_owned(), mode_key(described), self.watch);
         let set = move |keys: &mut Properties| {
             keys.remove(&key);
-            keys.extend(mode.map(|mode| (key.clone(), mode.to_owned())));
+            keys.extend(watch.then(|| (key.clone(), WATCH.to_owned())));
         };
         meant.iter_mut().for_each(|pattern| set(&mut pattern.keys));
         let edit: Edit = Arc::new(move |properties| {
@@ -136,5 +140,13 @@ fn recent_refusals(generation: &Generation, topics: &[String]) -> Vec<String> {
         let seconds = Some(now_ms().saturating_sub(*last_ms)).filter(|ms| *ms < RECENT_MS)? / 1_000;
         Some(format!("warning: on {}, it would have refused {records} record{} of {}, the last one {seconds} s ago: {}", row.topic, if *records == 1 { "" } else { "s" }, row.client, row.reason))
     });
-    warnings.take(WARNINGS_MAX).collect()
+    let skipped =
+        ledger.rows.iter().filter(|(row, _)| row.outcome == Outcome::Skip && topics.contains(&row.topic));
+    let notes = skipped.map(|(row, (_, records))| {
+        format!(
+            "note: on {}, it has not judged {records} of the records of {}: {}",
+            row.topic, row.client, row.reason
+        )
+    });
+    warnings.chain(notes).take(WARNINGS_MAX).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use verbatim_broker::patterns::{Patterns, Scope, select};
-use verbatim_broker::properties::{DEFAULT_MODULE, selects};
+use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, selects};
 use verbatim_broker::{Distribution, Judges as _, module_keys};
 use verbatim_engine::Module;
 use verbatim_engine::watch::mode_key;
@@ -147,15 +147,43 @@ impl<'a> Selection<'a> {
         self.topics.clone().into_iter().chain(self.future.as_topics()).collect()
     }
 
+    /// Refuses to watch a topic that has the module under two names, because these share their keys and so their mode.
+    pub(super) fn check_aliases(
+        &self,
+        (name, described): (&str, &str),
+        modules: &Modules,
+        topics: &dyn Topics,
+    ) -> Result<(), DeployError> {
+        let patterns = self.patterns(topics);
+        let shares_topics = |other: &String| {
+            let mut pairs = patterns.of(name).flat_map(|own| patterns.of(other).map(move |its| (own, its)));
+            self.topics.values().any(|after| is_watched(after, described) && selects(after, other))
+                || pairs.any(|(own, its)| {
+                    (own.only_watches() || its.only_watches()) && own.topics.may_overlap(&its.topics)
+                })
+        };
+        match aliases((name, described), modules).into_iter().find(shares_topics) {
+            Some(other) => Err(DeployError::Invalid(format!(
+                "these topics also have the module under the name {other}, and both names would share one mode: try a new version with --shadow instead"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Warns of each protection by this module that the change would end, on the topics whose present configs matter.
     pub(super) fn warn_of_endings(
         &self,
         (name, described): (&str, &str),
+        modules: &Modules,
         matters: impl Fn(&Properties) -> bool,
         requester: &dyn Requester,
     ) {
         let Some(site) = self.site else { return };
-        let selecting = site.properties().into_iter().filter(|(_, before)| selects(before, name));
+        let others = aliases((name, described), modules);
+        let selecting = site
+            .properties()
+            .into_iter()
+            .filter(|(_, before)| selects(before, name) || others.iter().any(|other| selects(before, other)));
         let existing = selecting.filter_map(|(topic, before)| {
             self.topics.get(&topic).map(|after| (topic, before, after.clone()))
         });
@@ -165,7 +193,12 @@ impl<'a> Selection<'a> {
         {
             if let Some(ended) = protections::ended(described, &before, &after) {
                 endings
-                    .entry((ended, described == REDACT && !is_watched(&after, described)))
+                    .entry((
+                        ended,
+                        described == REDACT
+                            && !is_watched(&after, described)
+                            && !protections::masks(&after, REDACT).is_empty(),
+                    ))
                     .or_default()
                     .push(topic);
             }
@@ -176,7 +209,10 @@ impl<'a> Selection<'a> {
             } else {
                 ""
             };
-            requester.report(format!("warning: on {}, {name} stops {ended}{remedy}", all_of(&topics)));
+            requester.report(format!(
+                "warning: on {}, this ends what {name} does now: {ended}{remedy}",
+                all_of(&topics)
+            ));
         }
     }
 
@@ -264,24 +300,16 @@ pub(super) fn users(name: &str, topics: &dyn Topics) -> BTreeSet<String> {
     users.chain(topics.of_mode(name, true)).collect()
 }
 
-fn invalid(topic: &str, reason: &str) -> DeployError {
-    DeployError::Invalid(format!("topic {topic}: {reason}"))
+/// Returns the other names under which a module is in service.
+fn aliases((name, described): (&str, &str), modules: &Modules) -> Vec<String> {
+    modules
+        .names()
+        .into_iter()
+        .filter(|(other, its)| other != name && its == described)
+        .map(|(other, _)| other)
+        .collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn map(pairs: &[(&str, &str)]) -> Properties {
-        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-    }
-
-    #[test]
-    fn a_removal_deletes_only_the_keys_of_its_module() {
-        let names = map(&[("retention", "retention"), ("v2", "retention.v2")]);
-        let kept = [("retention.ms", "-1"), (MODULE, "v2"), ("retention.v2.key", "a")];
-        let mut properties = map(&[&kept[..], &[(RULES, "retention"), ("retention.key", "b")]].concat());
-        deselect("retention", &names, &mut properties);
-        assert_eq!(properties, map(&kept));
-    }
+fn invalid(topic: &str, reason: &str) -> DeployError {
+    DeployError::Invalid(format!("topic {topic}: {reason}"))
 }

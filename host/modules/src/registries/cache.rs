@@ -57,7 +57,7 @@ impl Cache {
             return is_current(self.unknown.get(&question.id).copied()).then_some(Answer::Unknown);
         };
         match &question.subject {
-            _ if known.fetched_at.elapsed() > STALE => return None,
+            _ if known.fetched_at.elapsed() > STALE && !question.cannot_wait => return None,
             Some(subject) if !known.subjects.contains(subject) => {
                 return is_current(known.complete_ms).then_some(Answer::OtherSubject);
             }
@@ -83,6 +83,17 @@ impl Cache {
         both.is_some_and(|(known, subject)| {
             known.fetched_at.elapsed() < FRESH && !known.subjects.contains(subject)
         })
+    }
+
+    /// Returns the subject of a question with its context, if it has one.
+    pub(super) fn qualified(&self, question: &Question) -> Option<String> {
+        let suffix = format!(":{}", question.subject.as_ref()?);
+        self.known
+            .get(&self.key(question))?
+            .subjects
+            .iter()
+            .find(|one| one.starts_with(":.") && one.ends_with(&suffix))
+            .cloned()
     }
 
     pub(super) fn highest_id(&self) -> u32 {
@@ -207,6 +218,7 @@ mod tests {
         insert(&mut cache, 1, 1, "t-value");
         cache.known.values_mut().for_each(|known| known.fetched_at -= 2 * STALE);
         assert_eq!(ask(&mut cache, 1, 0), None);
+        assert!(cache.answer(&Question { id: 1, cannot_wait: true, ..Question::default() }).is_some());
         assert!(cache.prolong(&(1, String::new())) && ask(&mut cache, 1, 0).is_some());
     }
 }

@@ -32,7 +32,11 @@ pub(super) fn lasts(question: &Question, ids: &[u32]) -> bool {
 impl Lists {
     pub(super) fn answer(&self, question: &Question) -> Option<Answer> {
         let (ids, asked_ms) = self.0.get(&key(question))?;
-        let valid_ms = if lasts(question, ids) { VALID_MS } else { 0 };
+        let valid_ms = match lasts(question, ids) {
+            true if question.cannot_wait => i64::MAX,
+            true => VALID_MS,
+            false => 0,
+        };
         (asked_ms.saturating_add(valid_ms) >= question.since_ms).then(|| Answer::Ids(ids.clone()))
     }
 

@@ -200,7 +200,20 @@ impl Registry {
                 Some(id) => vec![id],
                 None => return Ok(false),
             },
-            Wanted::EarlierVersions => self.noted(question.id, self.api.versions(subject, true).await)?,
+            Wanted::EarlierVersions => {
+                let qualified = lock(&self.cache).qualified(question);
+                let listed = self.api.versions(qualified.as_deref().unwrap_or(subject), true).await;
+                // The subject has at least this version, so an empty list would hide the earlier ones.
+                let hidden = || {
+                    Failure::from(
+                        "it does not list the versions of a subject: let the login read it".to_owned(),
+                    )
+                };
+                self.noted(
+                    question.id,
+                    listed.and_then(|ids| if ids.is_empty() { Err(hidden()) } else { Ok(ids) }),
+                )?
+            }
             // Only a deployment asks, whose address may be mistyped.
             _ => self.api.versions(subject, false).await.map_err(|failure| self.explained(failure).text)?,
         };

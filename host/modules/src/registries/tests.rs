@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use verbatim_engine::registry::Registries as _;
+use verbatim_engine::registry::{Registries as _, Wanted};
 use verbatim_protocol::clock::now_ms;
 
 use super::*;
@@ -135,6 +135,10 @@ async fn each_context_has_its_own_ids_and_references() {
     assert_eq!(mock.ask(1, "s").await, found("own", vec![("n".to_owned(), "part".to_owned())]));
     assert_eq!(mock.ask(1, "third").await, Ok(Answer::OtherSubject));
     assert_eq!(mock.ask(1, "other").await, found("default", Vec::new()));
+    assert!(mock.ask_for(Wanted::EarlierVersions, 1, "s").await.unwrap_err().contains("does not list"));
+    mock.put("/subjects/%3A.prod%3As/versions?deleted=true", json!([1]));
+    mock.put("/subjects/%3A.prod%3As/versions/1?deleted=true", json!({ "id": 9 }));
+    assert_eq!(mock.ask_for(Wanted::EarlierVersions, 1, "s").await, Ok(Answer::Ids(vec![9])));
     // The address ends in the context.
     mock.set(2, ":.prod:s", (200, json!({ "schema": "second" })));
     assert_eq!(mock.ask(2, "s").await, found("second", Vec::new()));

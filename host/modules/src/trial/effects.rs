@@ -79,7 +79,7 @@ impl Effects<'_> {
             .ok()?;
         if ids.is_empty() && self.described() == REGISTRY {
             lines.push(format!(
-                "note: the registry has no subject {subject} yet, or does not show it to this login"
+                "note: the registry has no subject {subject} yet, has it in another context, or does not show it to this login"
             ));
         }
         let mut latest = None;
@@ -118,6 +118,14 @@ impl Effects<'_> {
                 self.topic
             )
         }));
+        if self.described() == REDACT {
+            let mut masked = together
+                .iter()
+                .filter_map(|fate| if let Fate::Changed(new) = fate { Some(new) } else { None });
+            let violation =
+                masked.find_map(|sample| denial(&sample.fate(present.as_mut())).map(str::to_owned));
+            lines.extend(violation.map(|text| format!("warning: consumers of {} may not read the masked records, because {REDACT} does not keep types as {REGISTRY} does: {text}", self.topic)));
+        }
         Ok(together)
     }
 

@@ -32,8 +32,16 @@ pub(super) struct Review<'a> {
     /// The offset delta of the record on which the rule has trapped.
     pub(super) trapped_on: Option<i32>,
     pub(super) awaited: Option<Awaited>,
-    /// The name and the counts of a rule that is only watched.
-    pub(super) watched: Option<(&'a str, &'a mut Findings)>,
+    pub(super) watched: Option<Watched<'a>>,
+}
+
+/// A rule whose verdicts are only counted.
+pub(super) struct Watched<'a> {
+    pub(super) described: &'a str,
+    pub(super) keys: &'a [(String, String)],
+    pub(super) findings: &'a mut Findings,
+    /// True once an answer was missing. The rule may refuse further records for that without asking again.
+    pub(super) lacks_schema: bool,
 }
 
 /// The effect of a verdict.
@@ -89,7 +97,6 @@ impl<'a> Review<'a> {
 
     /// Counts the verdicts on all records of a batch.
     fn watch(&mut self, index: u32, header: &Header, plain: &[u8]) -> Result<(), Denied> {
-        let (mut lacking, described) = (None, self.watched.as_ref().map_or("", |(described, _)| described));
         for (record, (_, bytes)) in Records::new(plain, header.record_count).zip(by_offset(plain)) {
             let record = record.map_err(|error| malformed(index, &error))?;
             let verdict = self.ask(&record, timestamp(header, &record), bytes.len())?;
@@ -98,20 +105,27 @@ impl<'a> Review<'a> {
                 || self.effect(verdict, &record, bytes),
                 |text| Effect::Refuses(STORAGE_ERROR, text),
             );
+            let Some(watched) = &mut self.watched else { break };
+            let is_open = awaited.is_some() || watched.lacks_schema && matches!(effect, Effect::Refuses(..));
+            if let Some(awaited) = awaited.filter(|_| !watched.lacks_schema) {
+                awaited.prefetch();
+                watched.lacks_schema = true;
+            }
+            let is_declared = |word: &str| {
+                watched.keys.iter().any(|(_, value)| value.contains(word)) || self.live.has_in_schemas(word)
+            };
             let (outcome, reason) = match effect {
-                _ if awaited.is_some() => (Outcome::Skip, "its schema had not been fetched yet".to_owned()),
+                _ if is_open => (Outcome::Skip, "a schema had not been fetched yet".to_owned()),
                 Effect::Keeps => (Outcome::Accept, String::new()),
                 Effect::Replaces(new) => {
                     (if new.is_empty() { Outcome::Drop } else { Outcome::Change }, String::new())
                 }
-                Effect::Refuses(_, message) => (Outcome::Refuse, without_data(described, &message, bytes)),
+                Effect::Refuses(_, message) => {
+                    (Outcome::Refuse, without_data(watched.described, &message, bytes, is_declared))
+                }
             };
-            if let Some((_, findings)) = &mut self.watched {
-                findings.count(outcome, reason, 1);
-            }
-            lacking = lacking.or(awaited);
+            watched.findings.count(outcome, reason, 1);
         }
-        lacking.into_iter().for_each(Awaited::prefetch);
         Ok(())
     }
 
@@ -150,6 +164,7 @@ impl<'a> Review<'a> {
                     let kept =
                         || plain.get(..plain.len().saturating_sub(before.len())).unwrap_or_default().to_vec();
                     let changed = changed.get_or_insert_with(kept);
+                    changed.reserve(new.len() + records.rest().len());
                     changed.extend(new);
                     if changed.len() > MAX_REWRITTEN_LEN {
                         return Err(too_large(index, None).into());

@@ -88,6 +88,10 @@ impl Live {
         std::mem::replace(&mut self.store.data_mut().lookups, lookups)
     }
 
+    pub(super) fn has_in_schemas(&self, word: &str) -> bool {
+        self.store.data().lookups.as_ref().is_some_and(|lookups| lookups.has_in_schemas(word))
+    }
+
     /// Returns the problem that has kept the rule from judging the last record.
     pub(super) fn take_blocking(&mut self) -> Option<String> {
         self.store.data_mut().lookups.as_mut()?.blocking.take()
