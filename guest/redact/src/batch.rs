@@ -301,7 +301,8 @@ fn refusal((index, batch): (u32, &Batch), record: &Record<'_>, why: Unfit) -> Re
             let (base, delta) = (batch.header.base_offset, record.offset_delta);
             let expectation = format!(
                 "batch {index}: if fields are redacted, a value must be JSON with at most {DEPTH_MAX} \
-                 levels, unless {INVALID_JSON} gives it up; schema-registry masks Avro and Protobuf, \
+                 levels, unless the topic has {INVALID_JSON}=mask or, except at a gateway, drop; both lose the whole \
+                 value, so mask Avro and Protobuf with schema-registry instead, \
                  baseOffset={base}, offsetDelta={delta}"
             );
             refuse(Reason::Other(INVALID_RECORD), expectation, "value", "not JSON").of_batch(index)

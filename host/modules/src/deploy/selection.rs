@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use verbatim_broker::patterns::{Patterns, Scope, select};
-use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, selects};
+use verbatim_broker::properties::{DEFAULT_MODULE, selects};
 use verbatim_broker::{Distribution, Judges as _, module_keys};
 use verbatim_engine::Module;
 use verbatim_engine::watch::mode_key;
