@@ -109,7 +109,8 @@ fn a_mirror_that_cannot_redact_reports_the_remedy() -> anyhow::Result<()> {
         write(&source, "plain", "no JSON")?;
         let refused = mirror((&source, &host), "plain", &[MODULE, ALLOW, RULE])?;
         let output = refused.to_string();
-        let reason = "redact.json.invalid=mask or, except at a gateway, drop, baseOffset=0, offsetDelta=0";
+        let reason = "redact.json.invalid=mask or, except at a gateway, drop; both lose the whole value, \
+                      so mask Avro and Protobuf with schema-registry instead, baseOffset=0, offsetDelta=0";
         ensure!(!refused.status.success() && output.contains(reason), "{output}");
         for topic in ["without-leave", "plain"] {
             let end = Client::connect(host.address())?.latest((topic, 0))?.0;
