@@ -248,5 +248,6 @@ pub fn megabytes(bytes: u64) -> f64 {
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+    let middle = values.get(values.len().saturating_sub(1) / 2).zip(values.get(values.len() / 2));
+    middle.map_or(f64::NAN, |(lower, upper)| lower.midpoint(*upper))
 }

@@ -104,8 +104,10 @@ def watch_and_enforce():
     for topic, value in VALUES.items():
         assert send(legacy, topic, value[:-1])[0][0] is None
     topic = f"{prefix}-avro"
-    send(shop, topic, avro(doc="not fetched yet")[0](PAYMENT, context(topic)), 99)
+    unfetched = avro(doc="not fetched yet")[0](PAYMENT, context(topic))
+    assert {code for code, _ in send(shop, topic, unfetched, 99)} == {None}
     status = module("status")
+    assert any(" skip " in line and "shop at" in line for line in status.splitlines()), status
     refusals = [line for line in status.splitlines() if " refuse " in line]
     assert len(refusals) == 3 and all("legacy at" in line for line in refusals), status
     assert PAYMENT["card"] not in status and "north" not in status, status
