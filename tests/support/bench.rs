@@ -244,7 +244,7 @@ pub fn megabytes(bytes: u64) -> f64 {
     f64::from(u32::try_from(bytes / 1_000).unwrap_or(u32::MAX)) / 1_000.0
 }
 
-/// Returns the middle value, or the higher one of two; NaN if there are none.
+/// Returns the middle value, or the mean of two; NaN if there are none.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
