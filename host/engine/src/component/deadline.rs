@@ -31,8 +31,8 @@ const PER_RECORD_UNOPTIMIZED: Duration = Duration::from_millis(5);
 const BASE_RECORDS: u32 = 200;
 /// The number of records whose budget a call gets for each piece, because a large record takes longer.
 const PIECE_RECORDS: u32 = 100;
-/// The number of records whose budget limits the elapsed time of a call.
-const WALL_RECORDS: u32 = 10_000;
+/// The number of records whose budget no call exceeds.
+const CEILING_RECORDS: u32 = 10_000;
 /// The minimum length of a record: its length and six fields of one byte each.
 const MIN_RECORD_LEN: u64 = 7;
 
@@ -40,9 +40,11 @@ const MIN_RECORD_LEN: u64 = 7;
 /// machine, is charged to the thread, and must not fail a call that is about to end.
 const GRACE: Duration = Duration::from_millis(1);
 
-/// The minimum limit for the elapsed time of a call. It is generous, because a busy machine can delay a call without the
-/// module's fault.
-const MAX_WALL: Duration = Duration::from_secs(2);
+/// The lowest ceiling, which is the budget of a call with the largest input.
+const MIN_CEILING: Duration = Duration::from_secs(2);
+/// The elapsed time of a call is limited to this multiple of the ceiling, for callbacks that block. It is generous, because a
+/// busy machine delays a call without the module's fault.
+const WALL_FACTOR: u32 = 5;
 
 /// The maximum time per call that the host's own work for a module, such as compression, is not charged to
 /// the module. The limit exists because the thread also serves other partitions.
@@ -79,11 +81,16 @@ impl Allowance {
         let for_bytes = PER_PIECE
             .max(self.0.saturating_mul(PIECE_RECORDS))
             .saturating_mul(times(handed_over / PIECE_LEN));
-        base.saturating_add(for_bytes).saturating_add(self.0.saturating_mul(times(records)))
+        let sum = base.saturating_add(for_bytes).saturating_add(self.0.saturating_mul(times(records)));
+        sum.min(self.ceiling())
+    }
+
+    fn ceiling(self) -> Duration {
+        MIN_CEILING.max(self.0.saturating_mul(CEILING_RECORDS))
     }
 
     fn wall(self) -> Duration {
-        MAX_WALL.max(self.0.saturating_mul(WALL_RECORDS))
+        self.ceiling().saturating_mul(WALL_FACTOR)
     }
 }
 
@@ -147,7 +154,7 @@ impl Deadline {
             && wall.saturating_duration_since(wall_begun) <= self.allowance.wall()
             && crate::fuse::holds(used);
         if !within {
-            self.missed = Some(budget.min(self.allowance.wall()));
+            self.missed = Some(budget);
         }
         within
     }
@@ -187,17 +194,16 @@ mod tests {
         let budget = |bytes, records| Allowance::default().budget(bytes, records);
         assert_eq!(budget(0, 0), Duration::from_millis(2));
         assert_eq!(budget((32 << 10) - 1, 0), Duration::from_millis(2));
-        assert_eq!(budget(64 << 20, 0), Duration::from_millis(8194));
+        assert_eq!(budget(8 << 20, 0), Duration::from_millis(1026));
         assert_eq!(budget(70_000, 10_000), Duration::from_millis(12));
-        assert!(budget(u64::MAX, 0) > Duration::from_secs(3600));
-        assert!(budget(0, u64::MAX) > Duration::from_secs(600));
+        assert_eq!([budget(64 << 20, 0), budget(u64::MAX, 0), budget(0, u64::MAX)], [MIN_CEILING; 3]);
     }
 
     #[test]
     fn all_limits_grow_with_the_time_per_record() {
         let allowance = Allowance::of_rule(Some(Duration::from_millis(3)));
         assert_eq!(allowance.budget(PIECE_LEN, 100), Duration::from_millis(1_200));
-        assert_eq!(allowance.wall(), Duration::from_secs(30));
+        assert_eq!([allowance.ceiling(), allowance.wall()], [30, 150].map(Duration::from_secs));
         assert_eq!(Allowance::of_admission(Some(Duration::MAX)).budget(0, 2), Duration::MAX);
     }
 
@@ -221,9 +227,9 @@ mod tests {
             let begun = (thread_time(), Instant::now().checked_sub(Duration::from_millis(millis)).unwrap());
             Deadline { begun: Some(begun), ..Deadline::default() }
         };
-        assert!(waited(1900).tick(read(0)), "a busy machine");
-        assert!(!waited(2000).tick(read(0)));
-        assert!(!waited(2000).tick(read(64 << 20)), "whatever was handed over");
+        assert!(waited(5_000).tick(read(0)), "a busy machine delays a call beyond the ceiling");
+        assert!(!waited(10_001).tick(read(0)));
+        assert!(!waited(10_001).tick(read(64 << 20)), "whatever was handed over");
     }
 
     #[test]
