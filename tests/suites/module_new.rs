@@ -67,6 +67,10 @@ fn swapped_and_panicking(module: &Module) -> anyhow::Result<()> {
     ensure!(write(101, 3, 3, &["v"; 101])? == 87, "101 records");
     ensure!(write(101, 3, 3, &["v"; 100])? == 0, "100 records");
     refusal_names_the_module(&host, &["v"; 101])?;
+    let fenced =
+        client.produce(("strict", 0), Some(&order((201, 3), (0, 1_201), 2)), &batch(201, 2, &["v"])?)?;
+    let text = fenced.error_message;
+    ensure!(text.contains("module strict") && !text.contains("rollback"), "a rollback cannot help: {text}");
 
     let rules = module.dir().join("src/lib.rs");
     let before = "            if count > max {\n";

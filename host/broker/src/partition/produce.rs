@@ -104,6 +104,7 @@ impl Worker {
             },
             Err(Denial::Awaits(awaited)) => awaits(&partition, &request, awaited),
             Err(Denial::Refused(refusal, by, records)) => {
+                let by = by.refusing(refusal.reason);
                 self.refused(&partition, &request, refusal, &by, records)
             }
             Err(Denial::Failed(failure, by)) => {

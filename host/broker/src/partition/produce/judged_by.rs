@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use verbatim_contract::Reason;
 use verbatim_engine::{Judge, Stamp};
 
 use crate::partition::{Judges, LocalPartition};
@@ -36,6 +37,29 @@ impl JudgedBy {
             .then(|| format!("verbatim module rollback {name} --data DIR"));
         let may_change = described.rewrites || judges.is_rule(name);
         Self { name: name.to_owned(), stamp, may_change, module, rollback }
+    }
+
+    /// Drops the rollback command if the refusal is about the writer or the log, where the previous module would answer
+    /// the same.
+    pub(super) fn refusing(self, reason: Reason) -> Self {
+        let is_about_writer_or_log = matches!(
+            reason,
+            Reason::RequiredAcks
+                | Reason::Transactional
+                | Reason::PositionMismatch
+                | Reason::Diverged
+                | Reason::TagMissing
+                | Reason::AcksNotAll
+                | Reason::TagUnexpected
+                | Reason::SourceTopicChanged
+                | Reason::EpochRegressed
+                | Reason::RewindRefused
+                | Reason::ProducerFenced
+                | Reason::OutOfOrderSequence
+                | Reason::InvalidTxnState
+                | Reason::NotEnoughReplicas
+        );
+        Self { rollback: self.rollback.filter(|_| !is_about_writer_or_log), ..self }
     }
 
     /// Returns the rollback command if there is a previous version.
