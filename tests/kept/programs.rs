@@ -79,3 +79,7 @@ mod b0127c61 {}
 
 #[doc = include_str!("4e9217dd/programs/documentation.md")]
 mod release_4e9217dd {}
+
+mod release_0_6_0 {
+    program!(in_memory, "0.6.0/programs/host/engine/examples", "in_memory.rs");
+}

@@ -5,7 +5,7 @@ pub(crate) mod archive;
 mod commands;
 mod flags;
 mod gateways;
-mod metrics;
+pub(crate) mod metrics;
 mod migrations;
 mod modules;
 mod names;
@@ -24,7 +24,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
-const RELEASES: [&str; 5] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61", "4e9217dd"];
+const RELEASES: [&str; 6] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61", "4e9217dd", "0.6.0"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.
@@ -34,6 +34,8 @@ const NORMAL: (&str, i32) = ("invoices", 1);
 const STAGED: (&str, i32) = ("staged", 0);
 /// The topics that get the rule `has-id` when they are created, in the data of 4e9217dd and later.
 const FUTURE: &str = "later.*";
+/// A topic that the rule `has-id` only watches, in the data of 0.6.0 and later.
+const WATCHED: (&str, i32) = ("watched", 0);
 const GROUP: &str = "billing";
 const INVALID_CONFIG: i16 = 40;
 const INVALID_RECORD: i16 = 87;
@@ -142,6 +144,18 @@ fn a_pattern_in_catalogue_2_covers_new_topics() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_watched_rule_refuses_nothing_until_it_is_enforced() -> anyhow::Result<()> {
+    let home = home_with_data("0.6.0")?;
+    let (host, data) = (home.start()?, home.data().display().to_string());
+    let client = Client::connect(host.address())?;
+    let write = || anyhow::Ok(client.produce(WATCHED, None, &batch(0, 0, &["{}"])?)?.error_code);
+    ensure!(write()? == 0);
+    host.verbatim(&["module", "enforce", "has-id", "--force", "--data", &data], b"")?.success()?;
+    ensure!(write()? == INVALID_RECORD);
+    host.stop()
+}
+
+#[test]
 #[ignore = "manual: writes the files of a release; see tests/kept/README.md"]
 fn manual_write_kept_files() -> anyhow::Result<()> {
     let (release, program) = given_release()?;
@@ -153,6 +167,7 @@ fn manual_write_kept_files() -> anyhow::Result<()> {
     let mut deploy = Command::new(&program);
     deploy.args(["module", "deploy", "modules/kept/has-id.wasm", "--future-topics", "--topics", FUTURE]);
     run::run(deploy.arg("--data").arg(home.data()), b"")?.success()?;
+    watch(&host, &home.data())?;
     host.stop()?;
     copy(&home.data(), &data)?;
     let host = home.start()?;
@@ -242,6 +257,14 @@ fn write(host: &Host, data: &Path) -> anyhow::Result<()> {
     let module = workspace().join("tests/modules/c/checksum.wasm").display().to_string();
     let swap = ["module", "swap", "other", &module, "--data", &data.display().to_string()];
     host.verbatim(&swap, b"")?.success().map(drop)
+}
+
+fn watch(host: &Host, data: &Path) -> anyhow::Result<()> {
+    host.create_topic(WATCHED.0, 1, &[])?;
+    let (rule, data) = (workspace().join("tests/modules/kept/has-id.wasm"), data.to_string_lossy());
+    let deploy =
+        ["module", "deploy", &rule.to_string_lossy(), "--topics", WATCHED.0, "--watch", "--data", &data];
+    host.verbatim(&deploy, b"")?.success().map(drop)
 }
 
 /// Checks everything that [`write`] has written.

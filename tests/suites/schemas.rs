@@ -295,6 +295,10 @@ fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry)
         "module test modules/kept/lookups.wasm --config lookups.registry={url} --topic avro --bootstrap-server {source}"
     ))?;
     ensure!(kept.stdout.contains("avro Ok(Avro) Ok(true) true"), "{kept}");
+    let kept = verbatim(format!(
+        "module test modules/kept/versions.wasm --config versions.registry={url} --topic avro --bootstrap-server {source}"
+    ))?;
+    ensure!(kept.stdout.contains("listed Ok(true), before itself Ok(false), has a GUID false"), "{kept}");
     fails(
         verbatim(format!(
             "module test {RULE} --registry {url}/wrong --topic avro --bootstrap-server {source}"

@@ -83,6 +83,7 @@ fn expiry(running: &Running<'_>, file: &str) -> anyhow::Result<()> {
     running.reports("the certificate in --listener-config has expired")?;
     let end = r#"verbatim_gateway_certificate_end_timestamp_seconds{option="listener-config",user=""}"#;
     ensure!(running.gateway.metric(end)? == 978_307_200);
+    crate::kept::metrics::of_certificates_are_served_by(&running.gateway)?;
     ensure!(running.connect(&running.cluster.plain("shop")).is_err());
     running.reports("no TLS connection")?;
     ensure!(running.gateway.metric("verbatim_gateway_failed_handshakes_total")? > 0);

@@ -1,7 +1,7 @@
-//! Today's gateway replaces one of the last release after its switch. Clients go on with the ids and epochs that they have.
+//! Today's gateway replaces one of an earlier release after its switch. Clients go on with the ids and epochs that they have.
 
 use super::archive::{Archive, start_pair};
-use super::{FUTURE, copy, folder, given_release, metrics};
+use super::{FUTURE, WATCHED, copy, folder, given_release, metrics};
 use crate::gateway::wire::{Wire, name};
 use crate::gateway_faults::rules::{require_future_ids, require_ids};
 use crate::gateway_outages::traffic::check_rule;
@@ -18,7 +18,6 @@ use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::{BesideLog as _, bench, programs, run, tools};
 
-const RELEASE: &str = "4e9217dd";
 const CLIENTS: &str = "clients.json";
 const TRANSACTIONAL_ID: Option<&str> = Some("shop");
 
@@ -33,12 +32,28 @@ struct Clients {
 }
 
 #[test]
-fn a_gateway_of_the_last_release_is_replaced_and_its_clients_return() -> anyhow::Result<()> {
-    let archive = Archive::unpack(RELEASE, "gateways")?;
+fn a_gateway_of_0_5_0_is_replaced_and_its_clients_return() -> anyhow::Result<()> {
+    replace("4e9217dd", |_| Ok(()))
+}
+
+#[test]
+fn a_gateway_of_0_6_0_is_replaced_and_its_clients_return() -> anyhow::Result<()> {
+    replace("0.6.0", |gateway| {
+        let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
+        kcat.succeed_with(&["-P", "-b", &gateway.bootstrap(), "-t", WATCHED.0], b"no id\n")?;
+        gateway.module(&["enforce", "has-id", "--force"])?.success()?;
+        check_rule(gateway, WATCHED.0)
+    })
+}
+
+fn replace(release: &str, check: fn(&Gateway) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let archive = Archive::unpack(release, "gateways")?;
     let (Some(kcat), Some(clusters)) = (tools::find("kcat")?, start_pair(&archive)?) else { return Ok(()) };
     let clients = serde_json::from_slice(&fs::read(archive.path(CLIENTS))?)?;
     let gateway = start(programs::verbatim()?, &clusters)?;
-    go_on(&gateway, &clusters, &clients).beside("the gateway", || gateway.log())?;
+    go_on(&gateway, &clusters, &clients)
+        .and_then(|()| check(&gateway))
+        .beside("the gateway", || gateway.log())?;
     for (cluster, rounds) in [(&clusters.0, 3), (&clusters.1, 2)] {
         let stored = kcat.succeed(&["-C", "-e", "-b", &cluster.bootstrap(), "-t", TOPIC])?;
         ensure!(stored.lines().eq((0..rounds).flat_map(values)), stored);
@@ -73,9 +88,12 @@ fn manual_write_kept_gateways() -> anyhow::Result<()> {
     let settings = fs::read_to_string(folder(&release).join("broker.properties"))?;
     let cluster = |own| Kafka::start_with(1, &[STEADY, &[&settings, own]].concat())?.context("no Kafka");
     let clusters = (cluster("")?, cluster("cluster.id=dGhlLW5ldy1jbHVzdGVyIQ")?);
-    bench::create_topic(&bench::client(&clusters.0)?, TOPIC, 1)?;
+    for topic in [TOPIC, WATCHED.0] {
+        bench::create_topic(&bench::client(&clusters.0)?, topic, 1)?;
+    }
     let mut gateway = start(&program, &clusters)?;
     require_ids(&gateway, &[TOPIC]).and_then(|()| require_future_ids(&gateway, FUTURE))?;
+    gateway.module(&["deploy", "modules/kept/has-id.wasm", "--topics", WATCHED.0, "--watch"])?.success()?;
     let wire = &mut Wire::connect(gateway.broker(1)?)?;
     // The first search creates the coordinators' topic.
     wire.call(3, &FindCoordinatorRequest::default().with_key("shop".into()).with_key_type(1))?;

@@ -1,6 +1,6 @@
 //! The metrics in each `metrics.txt`, which a gateway or a host with a mirror must serve with their types, labels and label values.
 
-use super::{COPY, check_lines, home_with_data};
+use super::{COPY, WATCHED, check_lines, home_with_data, watch};
 use crate::metrics::get;
 use anyhow::{Context, ensure};
 use std::fs;
@@ -13,14 +13,21 @@ use verbatim_tests::host::Home;
 use verbatim_tests::wait_for;
 
 const OF_GATEWAYS: &str = "verbatim_gateway_";
+const OF_CERTIFICATES: &str = "verbatim_gateway_certificate_";
 
 /// Checks a gateway that has a rule and has switched. Another one lacks some series.
 pub(super) fn are_served_by(gateway: &Gateway) -> anyhow::Result<()> {
     let (_, served) = gateway.get("/metrics")?;
-    check_lines(
-        "metrics.txt",
-        |line| if line.starts_with(OF_GATEWAYS) { check(line, &served) } else { Ok(()) },
-    )
+    check_some(&served, |line| line.starts_with(OF_GATEWAYS) && !line.starts_with(OF_CERTIFICATES))
+}
+
+/// Checks the series that only a gateway with TLS has.
+pub(crate) fn of_certificates_are_served_by(gateway: &Gateway) -> anyhow::Result<()> {
+    check_some(&gateway.get("/metrics")?.1, |line| line.starts_with(OF_CERTIFICATES))
+}
+
+fn check_some(served: &str, is_due: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+    check_lines("metrics.txt", |line| if is_due(line) { check(line, served) } else { Ok(()) })
 }
 
 #[test]
@@ -34,14 +41,14 @@ fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
     let config = file.path().display().to_string();
     let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0", "--config-file", &config]);
     let host = home.start()?;
+    watch(&host, &home.data())?;
     let (address, mut last) = (host.metrics_address()?, Ok(()));
     // Many series appear only once the mirror has copied something, and one after a refusal.
     let complete = wait_for("complete metrics", Duration::from_secs(60), || {
-        Client::connect(host.address())?.produce(COPY, None, &batch(0, 0, &["no tag"])?)?;
-        let served = get(address, "/metrics")?;
-        last = check_lines("metrics.txt", |line| {
-            if line.starts_with(OF_GATEWAYS) { Ok(()) } else { check(line, &served) }
-        });
+        for partition in [COPY, WATCHED] {
+            Client::connect(host.address())?.produce(partition, None, &batch(0, 0, &["no tag or id"])?)?;
+        }
+        last = check_some(&get(address, "/metrics")?, |line| !line.starts_with(OF_GATEWAYS));
         Ok(last.is_ok().then_some(()))
     });
     last.and(complete)

@@ -9,14 +9,25 @@ use crate::records::handover::ERAS;
 
 impl Era {
     pub fn accepts_former_password(&self, user: &str) -> bool {
-        self.number > 0 && self.link.store.age(&self.retirement_of(user)).is_none()
+        self.number > 0 && self.link.store.age(&retirement(self.number, user)).is_none()
     }
 
     pub async fn retire_former_password(&self, user: &str) -> anyhow::Result<()> {
-        self.link.store.write(&[entry(self.retirement_of(user), &now_ms())]).await
+        self.link.store.write(&[entry(retirement(self.number, user), &now_ms())]).await
     }
+}
 
-    fn retirement_of(&self, user: &str) -> String {
-        format!("{ERAS}{}/retired/{user}", self.number)
+fn retirement(era: u16, user: &str) -> String {
+    format!("{ERAS}{era}/retired/{user}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kept_retirement_is_found() {
+        let lines = include_str!("../../../../tests/kept/0.6.0/switch-records.txt").lines();
+        assert!(lines.filter_map(|line| line.split_once(' ')).any(|(key, _)| key == retirement(1, "shop")));
     }
 }

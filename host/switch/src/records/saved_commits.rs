@@ -35,15 +35,30 @@ impl ClusterLink {
     }
 
     pub(crate) fn saved_commits(&self) -> BTreeMap<String, Commits> {
-        let all = self.store.under(SAVED).into_iter();
-        all.filter_map(|(key, value)| {
-            Some((key.strip_prefix(SAVED)?.to_owned(), serde_json::from_slice(&value).ok()?))
-        })
-        .collect()
+        self.store.under(SAVED).iter().filter_map(|(key, value)| parse(key, value)).collect()
     }
 
     /// Returns the records that delete them.
     pub(crate) fn without_saved_commits(&self) -> Vec<Entry> {
         self.store.removal(SAVED)
+    }
+}
+
+fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
+    Some((key.strip_prefix(SAVED)?.to_owned(), serde_json::from_slice(value).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kept_commits_are_read() {
+        let lines = include_str!("../../../../tests/kept/0.6.0/switch-records.txt").lines();
+        let read = lines
+            .filter_map(|line| line.split_once(' '))
+            .filter_map(|(key, value)| parse(key, value.as_bytes()));
+        let commits = Commits::from([("letters".to_owned(), BTreeMap::from([(0, 2)]))]);
+        assert_eq!(Vec::from_iter(read), [("accounts".to_owned(), commits)]);
     }
 }
