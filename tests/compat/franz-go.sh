@@ -8,17 +8,20 @@
 version=v1.22.3
 sum=h1:RHe35s34pKefMLyL+ZYJ6mQVtfFZz4zHDHVkTyACur0=
 suite="$tools/franz-go"
+# This test stops reading after two topics, even if one of them is __consumer_offsets, and then misses one of its own.
+correction='/^func Test848RegexBrokerResolves/,/^}/s/if len(ft.Records()) > 0/& \&\& (producible || ft.Topic != internal)/'
 
 fetch() {
-    [ "$(cat "$suite/version" 2>/dev/null)" != "$version $sum" ] || return 0
+    [ "$(cat "$suite/version" 2>/dev/null)" != "$version $sum $correction" ] || return 0
     have go || fail "Go is not installed"
     rm -rf "$suite"
     mkdir -p "$suite"
     say "downloading and compiling the tests of franz-go $version (about a minute)"
     go_module "github.com/twmb/franz-go@$version" "$sum" "$suite/module" || fail "cannot download franz-go"
+    sed -i "$correction" "$suite/module/pkg/kgo/consumer_test.go"
     (cd "$suite/module" && limit 600 go test -c -o "$suite/kgo.test" ./pkg/kgo) >"$tools/franz-go.log" 2>&1 ||
         fail "cannot compile the tests of franz-go, see $tools/franz-go.log"
-    echo "$version $sum" >"$suite/version"
+    echo "$version $sum $correction" >"$suite/version"
 }
 
 case ${1:-fetch} in
