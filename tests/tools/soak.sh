@@ -68,8 +68,13 @@ run() {
         selected=$(names "$1") || fail "the part $1 has no tests"
         # Busy migrations need the machine for themselves.
         case $1 in migrate | live) export RUST_TEST_THREADS=1 ;; esac
-        # shellcheck disable=SC2086
-        tests --test suites -- --nocapture --include-ignored --exact $selected
+        status=0
+        # The suite `busy` occupies every core for minutes, so it runs by itself.
+        for some in "$(echo "$selected" | grep -v '^busy::')" "$(echo "$selected" | grep '^busy::')"; do
+            # shellcheck disable=SC2086
+            [ -z "$some" ] || tests --test suites -- --nocapture --include-ignored --exact $some || status=$?
+        done
+        return "$status"
         ;;
     esac
 }
