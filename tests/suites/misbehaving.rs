@@ -3,6 +3,7 @@
 //!
 //! The host has only one append thread, so that all partitions share it with the misbehaving module.
 
+use crate::rules::FOREVER;
 use anyhow::{Context, ensure};
 use hostile_module::Behaviour;
 use std::net::SocketAddr;
@@ -127,7 +128,7 @@ fn create_topics(host: &Host) -> anyhow::Result<()> {
     let rewrite = "produce.at.offset.rewrite=allow";
     host.create_topic("wild", partitions, &[EXACT, "produce.module=hostile", rewrite])?;
     host.create_topic("calm", 2, &[EXACT])?;
-    host.create_topic("plain", 1, &[])
+    host.create_topic("plain", 1, &[FOREVER])
 }
 
 /// Checks that the batch on which the module fails is refused as poisoned after three failures, but another batch is

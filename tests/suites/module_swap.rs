@@ -3,6 +3,7 @@
 
 #![expect(clippy::indexing_slicing, reason = "indexing a missing JSON field returns null")]
 
+use crate::rules::FOREVER;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 use std::fs;
@@ -34,7 +35,7 @@ fn swaps_under_load_affect_no_client() -> anyhow::Result<()> {
     let home = Home::new()?;
     let mut host = serving(&home)?;
     host.create_topic("busy", 3, &[EXACT])?;
-    host.create_topic("plain", 1, &[])?;
+    host.create_topic("plain", 1, &[FOREVER])?;
     // Each kind of invalid module is used at least once.
     let swaps = if soak() { 1_000 } else { BAD_EVERY * BAD.len() };
     let writers = Writers::start(host.address())?;

@@ -25,7 +25,8 @@ use verbatim_tests::run::{self, Output};
 use verbatim_tests::{BesideLog as _, programs};
 
 const REWRITE: &str = "produce.at.offset.rewrite=allow";
-const FOREVER: &str = "retention.ms=-1";
+/// The records of tests are old, so a host deletes them in its first check of retention, after 30 seconds.
+pub(crate) const FOREVER: &str = "retention.ms=-1";
 const KEY: &str = "suffix.suffix=!";
 const PAGE: [&str; 2] = ["--metrics-listen", "127.0.0.1:0"];
 

@@ -22,8 +22,8 @@ fn no_module_stores_what_it_does_not_protect() -> anyhow::Result<()> {
         .write("careless.wasm", &renamed(redact, b"produce/configuration@", b"produce/konfiguration@"))?;
     let home = Home::new()?.arguments(&["--module", &format!("redact={}", careless.display())]);
     let host = serving(&home)?;
-    host.create_topic("right", 1, &[OF_REDACT, ALLOW, "redact.mask.json=$.card"])?;
-    host.create_topic("wrong", 1, &[OF_REDACT, ALLOW, "redact.mask.jsn=$.card"])?;
+    host.create_topic("right", 1, &[OF_REDACT, ALLOW, FOREVER, "redact.mask.json=$.card"])?;
+    host.create_topic("wrong", 1, &[OF_REDACT, ALLOW, FOREVER, "redact.mask.jsn=$.card"])?;
     let swaps = || {
         refuses_a_module_that_checks(&home, &host, &checking)?;
         refuses_a_module_without_rules(&home, &host)

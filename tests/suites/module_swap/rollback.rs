@@ -60,7 +60,7 @@ fn a_module_that_fails_in_service_is_rolled_back_without_data_loss() -> anyhow::
     for topic in ["busy", "struck"] {
         host.create_topic(topic, 3, &[EXACT])?;
     }
-    host.create_topic("plain", 1, &[])?;
+    host.create_topic("plain", 1, &[FOREVER])?;
     let own = only(&home, &host)?["sha256"].clone();
     let writers = Writers::start(host.address())?;
     let flawed = files.write("flawed.wasm", verbatim_artifact::flawed()?)?;
