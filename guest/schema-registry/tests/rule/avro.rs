@@ -67,9 +67,10 @@ fn random_and_damaged_records_get_the_verdicts_of_the_library() {
             let mut rest = bytes.as_slice();
             let decodes = reader.read_value(&mut rest).is_ok() && rest.is_empty();
             match verdict(&bytes) {
-                // The library ignores surplus bits and the size of a block.
+                // The library ignores surplus bits and the size of a block, even a negative one.
                 Verdict::Refuse(why) => {
-                    assert!(!decodes || why.contains(" bits") || why.contains("size"), "{why}: {bytes:?}")
+                    let is_ignored = [" bits", "size", "negative"].iter().any(|cause| why.contains(cause));
+                    assert!(!decodes || is_ignored, "{why}: {bytes:?}")
                 }
                 _ => {
                     assert!(decodes, "{bytes:?}");
@@ -99,6 +100,7 @@ fn a_refusal_has_the_place_and_the_cause_but_no_data() {
         (r#"["null", "int"]"#, &[1], "no such branch"),
         (r#"{"type": "enum", "name": "E", "symbols": ["A"]}"#, &[1], "no such symbol"),
         (r#"{"type": "array", "items": "int"}"#, &[3, 2, 2, 2, 0], "its stated size"),
+        (r#"{"type": "array", "items": "int"}"#, &[1, 1, 2, 0], "a length is negative"),
         (r#"{"type": "array", "items": "int"}"#, &zigzag(i64::MAX), "ends too early"),
     ] {
         avro(text);
