@@ -1,9 +1,13 @@
 //! Requests the ends of many partitions, with one request to each leader.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo};
+use tokio::time::sleep;
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, Topics};
+use verbatim_net::backoff::Backoff;
+use verbatim_protocol::error::{ErrorCode, describe};
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
@@ -12,6 +16,9 @@ const DEBUGGING: i32 = -2;
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+/// The errors of a former leader, and of a new one that is not ready.
+const ELECTION: [ErrorCode; 3] =
+    [ErrorCode::NotLeaderOrFollower, ErrorCode::LeaderNotAvailable, ErrorCode::OffsetNotAvailable];
 
 /// The fields of a ListOffsets request.
 #[derive(Clone, Copy)]
@@ -34,6 +41,17 @@ pub(crate) struct End {
 
 /// Returns the ends of all partitions of these topics.
 pub(crate) async fn ends(cluster: &Cluster, topics: &[TopicInfo]) -> Result<Ends, ClusterError> {
+    let mut leaders = Leaders::new(cluster, topics);
+    loop {
+        // A former leader still reports its own log end, so both requests are repeated.
+        match ask_ends(cluster, &leaders.topics).await {
+            Err(error) => leaders.follow(error).await?,
+            ends => return ends,
+        }
+    }
+}
+
+async fn ask_ends(cluster: &Cluster, topics: &[TopicInfo]) -> Result<Ends, ClusterError> {
     let latest =
         |replica, isolation| list(cluster, topics, OffsetQuery { replica, isolation, timestamp: LATEST });
     // A broker answers in this order, so a write in between does not look like an open transaction.
@@ -59,7 +77,49 @@ pub(crate) async fn starts(
     cluster: &Cluster,
     topics: &[TopicInfo],
 ) -> Result<BTreeMap<Partition, i64>, ClusterError> {
-    list(cluster, topics, OffsetQuery { replica: CONSUMER, isolation: 0, timestamp: EARLIEST }).await
+    let mut leaders = Leaders::new(cluster, topics);
+    let query = OffsetQuery { replica: CONSUMER, isolation: 0, timestamp: EARLIEST };
+    loop {
+        match list(cluster, &leaders.topics, query).await {
+            Err(error) => leaders.follow(error).await?,
+            starts => return starts,
+        }
+    }
+}
+
+/// Partitions with their last known leaders.
+struct Leaders<'a> {
+    cluster: &'a Cluster,
+    topics: Cow<'a, [TopicInfo]>,
+    backoff: Backoff,
+}
+
+impl<'a> Leaders<'a> {
+    fn new(cluster: &'a Cluster, topics: &'a [TopicInfo]) -> Self {
+        let backoff = Backoff::new(cluster.config().pause_min, cluster.config().pause_max);
+        Self { cluster, topics: Cow::Borrowed(topics), backoff }
+    }
+
+    /// Finds the leaders again after an election. Returns any other error, and that of the last attempt.
+    async fn follow(&mut self, error: ClusterError) -> Result<(), ClusterError> {
+        let pause = self.backoff.fail();
+        let is_election = ELECTION.iter().any(|code| error.code() == Some(code.number()));
+        if !is_election || self.backoff.failures() >= self.cluster.config().attempts_max {
+            return Err(error);
+        }
+        sleep(pause).await;
+        let names = Vec::from_iter(self.topics.iter().map(|topic| topic.name.clone()));
+        let current = self.cluster.topics(Topics::Named(&names)).await?;
+        let current = BTreeMap::from_iter(current.into_iter().map(|topic| (topic.name, topic.partitions)));
+        for topic in self.topics.to_mut() {
+            for (known, now) in
+                topic.partitions.iter_mut().zip(current.get(&topic.name).into_iter().flatten())
+            {
+                known.leader = now.leader;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns an offset of each partition, for a replica id, an isolation level and a timestamp.
@@ -88,21 +148,61 @@ async fn list(
     }
     let mut answered = BTreeMap::new();
     for topic in try_join_all(asked).await?.into_iter().flat_map(|response| response.topics) {
-        let found = topic.partitions.iter().filter(|one| one.error_code == 0 && one.offset >= 0);
-        answered.extend(found.map(|one| {
-            (Partition { topic: topic.name.to_string(), index: one.partition_index }, one.offset)
+        answered.extend(topic.partitions.iter().map(|one| {
+            (
+                Partition { topic: topic.name.to_string(), index: one.partition_index },
+                (one.error_code, one.offset),
+            )
         }));
     }
     let all = topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|info| Partition { topic: topic.name.clone(), index: info.index })
     });
-    let offset = |partition: Partition| match answered.get(&partition) {
-        Some(offset) => Ok((partition, *offset)),
-        None => Err(ClusterError::Unavailable {
-            what: "ListOffsets".to_owned(),
-            attempts: 1,
-            last: format!("no leader reports the offsets of {partition}"),
-        }),
+    let offset = |partition: Partition| {
+        let cause = match answered.get(&partition) {
+            Some(&(0, offset @ 0..)) => return Ok((partition, offset)),
+            Some(&(code, _)) if code != 0 => format!(": {}", describe(code)),
+            _ => String::new(),
+        };
+        let last = format!("no leader reports the offsets of {partition}{cause}");
+        Err(ClusterError::Unavailable { what: "ListOffsets".to_owned(), attempts: 1, last })
     };
     all.map(offset).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use verbatim_client::cluster::ClusterConfig;
+    use verbatim_fakes::brokers::Brokers;
+    use verbatim_fakes::log::Log;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn offsets_come_from_a_leader_that_was_elected_after_the_listing() {
+        let brokers = Brokers::start(2, vec![Log::new(1).filled(2, 1), Log::new(1).filled(3, 1)]).await;
+        let cluster = Cluster::new(ClusterConfig::new(brokers.addresses()));
+        let topics = cluster.topics(Topics::All).await.unwrap();
+        brokers.change(1, |log| log.leader = 2);
+        let found = ends(&cluster, &topics).await.unwrap();
+        assert_eq!(Vec::from_iter(found.values().map(|end| (end.written, end.stable))), [(2, 2), (3, 3)]);
+        for code in ELECTION {
+            brokers.state().codes = vec![code.number()];
+            assert_eq!(Vec::from_iter(starts(&cluster, &topics).await.unwrap().into_values()), [0, 0]);
+        }
+    }
+
+    #[tokio::test]
+    async fn other_errors_and_the_last_attempt_name_the_cause() {
+        let brokers = Brokers::start(1, vec![Log::new(1)]).await;
+        for (code, attempts_max) in
+            [(ErrorCode::TopicAuthorizationFailed, 10), (ErrorCode::NotLeaderOrFollower, 1)]
+        {
+            let cluster =
+                Cluster::new(ClusterConfig { attempts_max, ..ClusterConfig::new(brokers.addresses()) });
+            let topics = cluster.topics(Topics::All).await.unwrap();
+            brokers.state().codes = vec![code.number()];
+            assert_eq!(starts(&cluster, &topics).await.unwrap_err().code(), Some(code.number()));
+        }
+    }
 }
