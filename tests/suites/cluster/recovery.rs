@@ -57,25 +57,26 @@ fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> 
     let Some(kafka) = Kafka::start_with(1, &[LIVELY, &[PATIENT]].concat())? else { return Ok(()) };
     let home = home.arguments(&["--join", &kafka.bootstrap(), "--node-id", &NODE.to_string()]);
     let (host, broker) = (home.start()?, Client::connect(*kafka.addresses().first().context("no broker")?)?);
-    let is_led_by = |leader: i32, in_sync: usize| {
+    // The host lacks no record, so it is in sync again just after it has given up the leadership.
+    let is_led_by = |leader: i32| {
         wait_for(&format!("leader {leader}"), PATIENCE, || {
             let is_led =
-                |one: &MetadataResponsePartition| one.leader_id == leader && one.isr_nodes.len() == in_sync;
+                |one: &MetadataResponsePartition| one.leader_id == leader && one.isr_nodes.len() == 2;
             Ok(super::partitions(&broker, "full")?.first().is_some_and(is_led).then_some(()))
         })
     };
     let (tag, large) = (order((0, -1), (0, 1), 1), batch(0, 1, &[&"x".repeat(100_000)])?);
     let done = (|| {
         host.create_topic("full", 1, &[EXACT])?;
-        is_led_by(NODE, 2)?;
+        is_led_by(NODE)?;
         host.fill_disk()?;
         let response = Client::connect(host.address())?.produce(("full", 0), Some(&tag), &large)?;
         ensure!(response.error_code != 0, "{response:?}");
-        is_led_by(1, 1)?;
+        is_led_by(1)?;
         let status = verbatim(&["cluster", "status", "--bootstrap-server", &kafka.bootstrap()])?;
         ensure!(!status.status.success(), "{status}");
         host.free_disk()?;
-        is_led_by(NODE, 2)?;
+        is_led_by(NODE)?;
         write(host.address(), "full", &tag, &large)
     })();
     done.beside("the host", || home.log())
