@@ -17,11 +17,12 @@ use compare::Consumers;
 use std::thread;
 use std::time::Duration;
 use verbatim_fakes::Random;
+use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::kafka::sources::EveryKind;
 use verbatim_tests::kafka::target::{Target, User};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::parts::{self, Part};
-use verbatim_tests::{not_run, soak};
+use verbatim_tests::{bench, not_run, soak, wait_for};
 
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -43,7 +44,7 @@ const TARGET: &[&str] = &[
 fn records_keep_their_offsets_in_the_newest_kafka() -> anyhow::Result<()> {
     if !soak() {
         not_run(
-            "the largest logs, users with fewer permissions, changes at the source, shared jobs, an absent broker and repeated faults, which `make soak` covers",
+            "the largest logs, users with fewer permissions, changes at the source, shared jobs, absent brokers and repeated faults, which `make soak` covers",
         );
     }
     run(&[], if soak() { 200 } else { faults::KINDS })
@@ -75,8 +76,10 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
     ]);
     let cleaned =
         together(vec![("absent", Box::new(|| absent::a_late_replica_loses_its_fillers(&mut scene)))]);
+    let continued =
+        together(vec![("truncated", Box::new(|| absent::a_truncated_replica_delays_no_filler(&mut scene)))]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);
-    let failures = [copied, cleaned, survived].into_iter().filter_map(Result::err);
+    let failures = [copied, cleaned, continued, survived].into_iter().filter_map(Result::err);
     let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
     Ok(())
@@ -105,4 +108,15 @@ fn from_kafka(scene: &Scene, seed: u64) -> anyhow::Result<()> {
 fn together(mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
     parts.retain(|(name, _)| soak() || parts::selection().is_some() || SHORT.contains(name));
     parts::together("direct", parts)
+}
+
+/// Waits until all replicas of the target are in sync, so that it survives the next fault.
+fn wait_until_in_sync(target: &Target) -> anyhow::Result<()> {
+    let (client, request) = (bench::client(&target.kafka)?, MetadataRequest::default().with_topics(None));
+    wait_for("replicas in sync", PATIENCE, || {
+        thread::sleep(Duration::from_millis(200));
+        let topics = client.call(&request)?.topics;
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(partitions.all(|one| one.isr_nodes.len() == one.replica_nodes.len()).then_some(()))
+    })
 }

@@ -1,11 +1,18 @@
-//! Compacted topics whose copies begin while a broker of the target is down.
+//! Compacted topics whose copies need fillers after a broker of the target was down.
 
-use super::Scene;
 use super::mirror::{Status, status};
+use super::{Scene, wait_until_in_sync};
+use anyhow::{Context as _, ensure};
+use std::fs::{self, File};
+use std::io::Write as _;
 use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
 use verbatim_tests::host::Home;
+use verbatim_tests::kafka::Kafka;
+use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::script::Script;
+use verbatim_tests::{responses, segments};
 
 /// The topics with their log start offsets.
 const TOPICS: [(&str, i64); 2] = [("absent-whole", 0), ("absent-trimmed", 1_000)];
@@ -44,4 +51,49 @@ pub(super) fn a_late_replica_loses_its_fillers(scene: &mut Scene) -> anyhow::Res
     }
     scene.compare(&[host.address()], User::Admin, &names)?;
     mirror.stop()
+}
+
+/// A follower that truncates its log keeps its former high watermark until the next write, which here is a filler.
+pub(super) fn a_truncated_replica_delays_no_filler(scene: &mut Scene) -> anyhow::Result<()> {
+    let (name @ (topic, _), home) = (("truncated", 0), Home::new()?);
+    let host = home.start()?;
+    let client = Client::connect(host.address())?;
+    let scripts = Script::create(&client, (topic, 1), 0, &[("cleanup.policy", "compact")])?;
+    let mut script = scripts.into_iter().next().context("no partition")?;
+    script.age_ms = 60_000;
+    script.add(1, 1, None)?;
+    script.send(&client)?;
+    let mirror = scene.start(User::Admin, &host.bootstrap(), topic)?;
+    mirror.until_end(name, 1)?;
+
+    let copy = User::Admin.copy_of(topic);
+    lose_the_leader_in_a_write(&mut scene.target.kafka, &copy, 1)?;
+    wait_until_in_sync(&scene.target)?;
+    let follower = Client::connect(*scene.target.kafka.addresses().get(BROKER - 1).context("no broker")?)?;
+    let fetched = follower.fetch((&copy, 0), 0)?;
+    ensure!(
+        (fetched.error_code, fetched.high_watermark) == (0, 0),
+        "the follower is not behind: {fetched:?}"
+    );
+
+    script.age_ms = 0;
+    script.skip(3);
+    script.add(2, 1, None)?;
+    script.send(&client)?;
+    mirror.until_end(name, script.range().1)?;
+    scene.compare(&[host.address()], User::Admin, &[name])?;
+    mirror.stop()
+}
+
+/// Restarts a leader that has not stored its high watermark, and has a batch at `end` which no follower has fetched.
+fn lose_the_leader_in_a_write(kafka: &mut Kafka, topic: &str, end: i64) -> anyhow::Result<()> {
+    let mut maker = Maker::start(&kafka.bootstrap(), 0)?.context("no program to move leaders")?;
+    maker.run(&format!("lead {topic} 0 {BROKER},1,2"))?;
+    let (_, epoch) = responses::leader(&kafka.addresses(), (topic, 0))?;
+    kafka.kill(BROKER)?;
+    let data = kafka.data_of(BROKER);
+    let segment = segments::log_files(&data, topic, 0)?.pop().context("no segment")?;
+    File::options().append(true).open(segment)?.write_all(&batch(end, epoch, &["unreplicated"])?)?;
+    fs::write(data.join("replication-offset-checkpoint"), "0\n0\n")?;
+    kafka.start_again(BROKER)
 }

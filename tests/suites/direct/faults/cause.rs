@@ -1,7 +1,7 @@
 //! The kinds of faults, and how each is caused and ended.
 
 use super::super::logs::{Kind, Logs};
-use super::super::{PATIENCE, Scene};
+use super::super::{PATIENCE, Scene, wait_until_in_sync};
 use super::Jobs;
 use anyhow::{Context, anyhow, ensure};
 use rustix::process::Signal;
@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 use verbatim_fakes::Random;
-use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::exact::batch;
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::{OWN, Target, at_leader};
 use verbatim_tests::proxy::Faults;
-use verbatim_tests::{bench, soak, wait_for};
+use verbatim_tests::{soak, wait_for};
 
 /// The topics whose leaders coordinate groups and transactions, and the one with the state of the copies.
 const COORDINATORS: [&str; 3] = ["__consumer_offsets", "__transaction_state", OWN];
@@ -217,15 +216,4 @@ fn write_foreign_records(scene: &Scene, jobs: &mut Jobs, random: &mut Random) ->
         jobs.spoiled.insert(copied);
     }
     Ok(())
-}
-
-/// Waits until all replicas of the target are in sync, so that it survives the next fault.
-fn wait_until_in_sync(target: &Target) -> anyhow::Result<()> {
-    let (client, request) = (bench::client(&target.kafka)?, MetadataRequest::default().with_topics(None));
-    wait_for("replicas in sync", PATIENCE, || {
-        thread::sleep(Duration::from_millis(200));
-        let topics = client.call(&request)?.topics;
-        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(partitions.all(|one| one.isr_nodes.len() == one.replica_nodes.len()).then_some(()))
-    })
 }

@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{FetchRequest, MetadataRequest, TopicName};
@@ -58,7 +59,9 @@ pub(super) async fn fetch(
         .with_rack_id(text(RACK))
         .with_topics(vec![topic.with_partitions(vec![partition])]);
     let response = target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0).await?;
-    let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    let Some(found) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
+        return Ok(Err(ErrorCode::UnknownTopicOrPartition.number()));
+    };
     let records = found.records.filter(|_| found.error_code == 0).unwrap_or_default();
     Ok(committed::batches(&records, &[]).pop_front().ok_or(found.error_code))
 }
@@ -70,9 +73,19 @@ impl Writer<'_> {
 
     /// Returns the first batch from this offset on, if a replica answers and has one.
     pub(super) async fn batch_at(&self, node: i32, offset: i64) -> Result<Option<Batch>, SessionEnd> {
-        let asked =
-            fetch(&self.task.context.target, node, &self.task.copy, self.configured.claim.topic_id, offset);
-        Ok(self.answer(asked).await?.and_then(Result::ok))
+        Ok(self.fetch_at(node, offset).await?.and_then(Result::ok))
+    }
+
+    /// Returns true if a replica answers, and its log ends at this offset or later.
+    ///
+    /// Its records do not tell: a follower that has truncated its log learns the high watermark only from the next write.
+    pub(super) async fn reaches(&self, node: i32, end: i64) -> Result<bool, SessionEnd> {
+        Ok(matches!(self.fetch_at(node, end).await?, Some(Ok(_) | Err(0))))
+    }
+
+    async fn fetch_at(&self, node: i32, offset: i64) -> Result<Option<Result<Batch, i16>>, SessionEnd> {
+        let (target, topic_id) = (&self.task.context.target, self.configured.claim.topic_id);
+        self.answer(fetch(target, node, &self.task.copy, topic_id, offset)).await
     }
 
     /// Returns true if a broker answers, and knows this config of the topic.

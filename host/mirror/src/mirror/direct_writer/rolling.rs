@@ -22,7 +22,7 @@ const SPREADING: Duration = Duration::from_millis(1_500);
 const REPLICA_MAX: Duration = Duration::from_secs(45);
 /// The time after which a partition that began a segment counts as stopped.
 const ABANDONED: Duration = Duration::from_secs(100);
-/// The time within which a follower learns the high watermark.
+/// The time within which a follower that is in sync has the last write.
 const FOLLOWING: Duration = Duration::from_millis(1_500);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -73,10 +73,10 @@ impl Writer<'_> {
 
     /// Returns true if all replicas have the whole copy. Otherwise the copy waits.
     pub(super) async fn check_replicas(&mut self) -> Result<bool, SessionEnd> {
-        let (last, deadline, mut absent) = (self.at.end.saturating_sub(1), Instant::now() + FOLLOWING, None);
+        let (end, deadline, mut absent) = (self.at.end, Instant::now() + FOLLOWING, None);
         for Replica { node, is_in_sync } in self.replicas().await? {
             // The metadata may not yet know of the failure that has delayed the last write.
-            if !is_in_sync || (last >= self.start && !self.wait_for_batch(node, last, deadline).await?) {
+            if !is_in_sync || (end > self.start && !self.wait_for_end(node, end, deadline).await?) {
                 absent = Some(node);
                 break;
             }
@@ -121,7 +121,7 @@ impl Writer<'_> {
         };
         let deadline = Instant::now() + REPLICA_MAX;
         for replica in self.replicas().await? {
-            self.wait_for_batch(replica.node, offset.max(self.start), deadline).await?;
+            self.wait_for_end(replica.node, offset.saturating_add(1).max(self.start), deadline).await?;
         }
         self.at.segment_ms = Some(timestamp);
         self.carry_over.roll_seen = Some(Instant::now());
@@ -167,9 +167,9 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns true once a replica has a batch from this offset on, or false after the deadline.
-    async fn wait_for_batch(&self, node: i32, offset: i64, deadline: Instant) -> Result<bool, SessionEnd> {
-        while self.batch_at(node, offset).await?.is_none() {
+    /// Returns true once a replica's log ends at this offset or later, or false after the deadline.
+    async fn wait_for_end(&self, node: i32, end: i64, deadline: Instant) -> Result<bool, SessionEnd> {
+        while !self.reaches(node, end).await? {
             if Instant::now() >= deadline {
                 return Ok(false);
             }
