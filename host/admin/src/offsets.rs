@@ -179,30 +179,35 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn offsets_come_from_a_leader_that_was_elected_after_the_listing() {
+    async fn offsets_come_from_a_leader_that_was_elected_after_the_listing() -> anyhow::Result<()> {
         let brokers = Brokers::start(2, vec![Log::new(1).filled(2, 1), Log::new(1).filled(3, 1)]).await;
         let cluster = Cluster::new(ClusterConfig::new(brokers.addresses()));
-        let topics = cluster.topics(Topics::All).await.unwrap();
+        let topics = cluster.topics(Topics::All).await?;
         brokers.change(1, |log| log.leader = 2);
-        let found = ends(&cluster, &topics).await.unwrap();
+        let found = ends(&cluster, &topics).await?;
         assert_eq!(Vec::from_iter(found.values().map(|end| (end.written, end.stable))), [(2, 2), (3, 3)]);
         for code in ELECTION {
             brokers.state().codes = vec![code.number()];
-            assert_eq!(Vec::from_iter(starts(&cluster, &topics).await.unwrap().into_values()), [0, 0]);
+            assert_eq!(Vec::from_iter(starts(&cluster, &topics).await?.into_values()), [0, 0]);
         }
+        Ok(())
     }
 
     #[tokio::test]
-    async fn other_errors_and_the_last_attempt_name_the_cause() {
+    async fn other_errors_and_the_last_attempt_name_the_cause() -> anyhow::Result<()> {
         let brokers = Brokers::start(1, vec![Log::new(1)]).await;
         for (code, attempts_max) in
             [(ErrorCode::TopicAuthorizationFailed, 10), (ErrorCode::NotLeaderOrFollower, 1)]
         {
             let cluster =
                 Cluster::new(ClusterConfig { attempts_max, ..ClusterConfig::new(brokers.addresses()) });
-            let topics = cluster.topics(Topics::All).await.unwrap();
+            let topics = cluster.topics(Topics::All).await?;
             brokers.state().codes = vec![code.number()];
-            assert_eq!(starts(&cluster, &topics).await.unwrap_err().code(), Some(code.number()));
+            assert_eq!(
+                starts(&cluster, &topics).await.err().and_then(|error| error.code()),
+                Some(code.number())
+            );
         }
+        Ok(())
     }
 }
