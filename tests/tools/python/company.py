@@ -318,7 +318,8 @@ class Life:
         print("migrate", *options, flush=True)
         story, self.random = self.random, random.Random(self.random.random())
         with tempfile.TemporaryFile("w+") as output:
-            arguments = [*MIGRATE, "--yes", *options]
+            # A topic may have been emptied since it left the cluster to which it moves.
+            arguments = [*MIGRATE, "--yes", "--on-data-lost", "skip", *options]
             command = subprocess.Popen(arguments, stdout=output, stderr=output)
             try:
                 while command.poll() is None:
