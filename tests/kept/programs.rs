@@ -9,8 +9,8 @@ macro_rules! program {
         #[doc = concat!("#[path = r#\"", env!("CARGO_MANIFEST_DIR"), "/", $folder, "\"#]")]
         #[doc = "mod program {"]
         #[doc = include_str!(concat!($folder, "/", $file))]
-        #[doc = "pub fn run() { main().unwrap() } }"]
-        #[doc = "program::run();"]
+        #[doc = "pub fn call_main() { main().unwrap() } }"]
+        #[doc = "program::call_main();"]
         #[doc = "```"]
         mod $name {}
     };
