@@ -28,7 +28,7 @@ use verbatim_tests::{bench, not_run, soak, wait_for};
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// The parts of a short run.
-const SHORT: [&str; 4] = ["source", "admin", "existing", "faults"];
+const SHORT: [&str; 5] = ["source", "admin", "existing", "truncated", "faults"];
 
 /// The settings of the target, after [`LIVELY`]. Its brokers quickly forget producers whose records are old, and a busy
 /// machine rarely causes an election.
@@ -44,7 +44,7 @@ const TARGET: &[&str] = &[
 fn records_keep_their_offsets_in_the_newest_kafka() -> anyhow::Result<()> {
     if !soak() {
         not_run(
-            "the largest logs, users with fewer permissions, changes at the source, shared jobs, absent brokers and repeated faults, which `make soak` covers",
+            "the largest logs, users with fewer permissions, changes at the source, shared jobs, an absent broker and repeated faults, which `make soak` covers",
         );
     }
     run(&[], if soak() { 200 } else { faults::KINDS })

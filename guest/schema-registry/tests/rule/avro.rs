@@ -69,7 +69,9 @@ fn random_and_damaged_records_get_the_verdicts_of_the_library() {
             match verdict(&bytes) {
                 // The library ignores surplus bits and the size of a block, even a negative one.
                 Verdict::Refuse(why) => {
-                    let is_ignored = [" bits", "size", "negative"].iter().any(|cause| why.contains(cause));
+                    let is_block = why.contains("/codes\"") || why.contains("/parts\"");
+                    let is_negative = is_block && why.ends_with("a length is negative");
+                    let is_ignored = is_negative || why.contains(" bits") || why.contains("size");
                     assert!(!decodes || is_ignored, "{why}: {bytes:?}")
                 }
                 _ => {
