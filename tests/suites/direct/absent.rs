@@ -53,7 +53,7 @@ pub(super) fn a_late_replica_loses_its_fillers(scene: &mut Scene) -> anyhow::Res
     mirror.stop()
 }
 
-/// A follower that truncates its log keeps its former high watermark until the next write, which here is a filler.
+/// Truncates a follower's log. The follower keeps its former high watermark until the next write, which here is a filler.
 pub(super) fn a_truncated_replica_delays_no_filler(scene: &mut Scene) -> anyhow::Result<()> {
     let (name @ (topic, _), home) = (("truncated", 0), Home::new()?);
     let host = home.start()?;
