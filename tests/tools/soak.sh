@@ -37,6 +37,11 @@ tests() {
     timed_tests --profile quick "$@"
 }
 
+# optimized CRATE...: prints the options of cargo that optimize these crates. Thousands of seeds repay the longer build.
+optimized() {
+    printf -- '--config profile.quick.package.verbatim-%s.opt-level=2 ' "$@"
+}
+
 # list SELECTION...: prints the tests of these programs.
 list() {
     tests --quiet "$@" -- --list | sed -n 's/: test$//p'
@@ -56,12 +61,16 @@ run() {
     case $1 in
     # Only a gateway alone shows that it compiles without the broker.
     api) sh "$here/semver.sh" && ${CARGO:-cargo} check --locked --profile quick --package verbatim-gateway ;;
-    simulation) tests --test simulation -- --nocapture --include-ignored --skip manual_ ;;
+    simulation)
+        # shellcheck disable=SC2046
+        tests $(optimized admin metadata mirror switch gateway migration-simulation) --test simulation -- \
+            --nocapture --include-ignored --skip manual_
+        ;;
     crates)
         # Cargo cannot leave out a program of tests, so those of the simulation are skipped by their names.
         skipped=$({ list --test simulation && list --tests | grep -E "$manual"; } | sed 's/^/--skip /')
-        # shellcheck disable=SC2086
-        tests --tests -- --nocapture --include-ignored --exact $skipped &&
+        # shellcheck disable=SC2046,SC2086
+        tests $(optimized broker) --tests -- --nocapture --include-ignored --exact $skipped &&
             ${CARGO:-cargo} test --locked --profile quick --workspace --doc
         ;;
     *)
