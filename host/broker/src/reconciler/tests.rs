@@ -70,6 +70,7 @@ fn rare_histories_heal() {
             "both hosts lose their disks after they have acknowledged records without a stock broker",
         ),
         (2_601_980_023, "a host is the last in sync before it has marked its replica as complete"),
+        (33_577_857, "a move removes a host that leads a foreign partition and is still its first replica"),
     ] {
         println!("{history}");
         disturb_and_heal(&mut World::new(seed));

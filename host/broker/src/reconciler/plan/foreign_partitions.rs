@@ -197,7 +197,10 @@ impl Nodes<'_> {
         let can_lead = |node: &i32| self.is_active(*node) && partition.isr.contains(node);
         Some(match self.stock(&partition.replicas).find(can_lead) {
             None => Step::Release,
-            Some(next) if target.first() == Some(&next) => Step::Elect,
+            // The controller elects the first replica, even one that the move removes.
+            Some(next) if target.first() == Some(&next) && partition.replicas.first() == Some(&next) => {
+                Step::Elect
+            }
             Some(next) => Step::Move(
                 [next].into_iter().chain(target.into_iter().filter(|node| *node != next)).collect(),
             ),
@@ -303,6 +306,14 @@ mod tests {
         let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
         let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
         assert_eq!(step, Some(Step::Move(vec![2, 1])));
+    }
+
+    #[test]
+    fn a_host_that_is_the_first_replica_is_not_elected_again() {
+        let (replicas, removing, isr) = (vec![HOST, 1, 2], vec![HOST], vec![1, HOST]);
+        let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
+        let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
+        assert_eq!(step, Some(Step::Move(vec![1, 2])));
     }
 
     #[test]
