@@ -118,9 +118,9 @@ impl DirectTarget {
             .create(accepted.iter().map(|(_, one)| one.creatable(one.new.partitions)).collect(), false)
             .await;
         let made = accepted.iter().zip(&created).filter(|(_, created)| matches!(created, Ok(Some(_))));
-        let made: Vec<&Planned<'_>> = made.map(|((_, one), _)| one).collect();
-        self.unclaimed().extend(made.iter().map(|one| (one.new.name.to_owned(), one.overrides.clone())));
-        self.renew_intents(made.iter().map(|one| (one.new.name, one.new.source_id)).collect()).await?;
+        self.unclaimed().extend(made.map(|((_, one), _)| (one.new.name.to_owned(), one.overrides.clone())));
+        // A request without a response may create its topics too, and its repetition then finds that they exist.
+        self.renew_intents(intents).await?;
         for ((place, _), created) in accepted.iter().zip(created) {
             results.get_mut(*place).into_iter().for_each(|result| result.clone_from(&created));
         }
