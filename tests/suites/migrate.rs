@@ -62,9 +62,12 @@ fn the_plan_foresees_obstacles_and_shows_every_change() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "long: groups at the target and forgotten copies, with a host"]
+#[ignore = "long: groups at the target, forgotten copies and an aborted way back, with a host"]
 fn the_plan_of_exact_copies_foresees_the_same() -> anyhow::Result<()> {
-    run(Layout::SMALL, singly(Mode::Exact, &[situations::SKIPPED, situations::LEFT_BEHIND]))
+    run(
+        Layout::SMALL,
+        singly(Mode::Exact, &[situations::SKIPPED, situations::LEFT_BEHIND, situations::ABORTED_RETURN]),
+    )
 }
 
 #[test]

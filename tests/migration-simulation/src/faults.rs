@@ -311,11 +311,15 @@ impl World {
     }
 
     pub(crate) fn wake(&mut self, id: usize) {
-        let process = &mut self.processes[id];
-        if !std::mem::take(&mut process.is_paused) {
-            return;
+        if self.processes[id].is_paused {
+            let is_stopped = !self.processes[id].is_gateway() && self.random.one_in(3);
+            self.resume(id, is_stopped);
         }
-        let is_stopped = !process.is_gateway() && self.random.one_in(3);
+    }
+
+    pub(crate) fn resume(&mut self, id: usize, is_stopped: bool) {
+        let process = &mut self.processes[id];
+        process.is_paused = false;
         self.journal.note(format_args!("p{id} wakes{}", if is_stopped { " and is stopped" } else { "" }));
         process.delays.push(process.clock..now());
         if is_stopped {

@@ -40,10 +40,10 @@ const WAVES_SEEDS: u64 = 13;
 const RESTRICTED_SEEDS: u64 = 100;
 const DISTANT_SEEDS: u64 = 20;
 const STARTING_MIRROR_SEEDS: u64 = 170;
-const TRAP_SEEDS: u64 = 54;
+const TRAP_SEEDS: u64 = 72;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
-const TRAP_SOAK_SEEDS: u64 = 750;
+const TRAP_SOAK_SEEDS: u64 = 1_000;
 
 #[test]
 fn migrations_keep_their_invariants() {

@@ -88,6 +88,6 @@ pub(crate) fn difference(source: &Log, copy: &Log, from: i64) -> Option<i64> {
 
 /// Returns the offset of the first of these records that a log has never had.
 fn lacking<'a>(log: &Log, mut records: impl Iterator<Item = &'a Record>) -> Option<i64> {
-    let present: BTreeSet<&Record> = log.records().collect();
+    let present: BTreeSet<&Record> = log.records().chain(&log.cleaned).collect();
     records.find(|record| !present.contains(record)).map(|record| record.offset)
 }

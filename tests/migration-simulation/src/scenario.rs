@@ -101,6 +101,7 @@ impl Scenario {
         let adopts = matches!(trap, Trap::SlowPreparation | Trap::LostStep);
         self.is_live = self.has_waves || adopts;
         self.has_transactions |= adopts;
+        self.returns |= trap == Trap::AbortedReturn;
         if trap == Trap::LateFence {
             // Only a mirror that is no super user takes the denial of the fence away.
             for setup in &mut self.setups.0 {

@@ -1,12 +1,14 @@
 //! The stories of races that random faults produce only once in thousands of seeds.
 
 use verbatim_admin::migration::Phase;
-use verbatim_protocol::names::RECEIPT_PREFIX;
+use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_protocol::names::{RECEIPT_PREFIX, STATE_TOPIC};
 use verbatim_switch::Stage;
 
 use crate::applications::{APPLICATION, GROUP, TOPICS};
 use crate::faults::{Fault, Signal, Strike};
 use crate::kafka::acls::Operation;
+use crate::kafka::log::Author;
 use crate::kafka::wire::Call;
 use crate::kafka::{Partition, Side};
 use crate::ledger::Property;
@@ -16,7 +18,7 @@ use crate::oracle::Violation;
 use crate::process::{Action, Command, Exit};
 use crate::scenario::{pick, within};
 use crate::sockets::Packet;
-use crate::system::Ms;
+use crate::system::{Ms, START, now};
 use crate::world::{TICK, World};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +36,10 @@ pub(crate) enum Trap {
     SlowPreparation,
     /// In such a preparation, the command is suspended before it writes a step, and another command takes that step.
     LostStep,
+    /// An abort removes the intent of a suspended command, which then creates its topics and gets no response.
+    LateCreation,
+    /// The way back is aborted, and the source deletes or compacts away what it has copied.
+    AbortedReturn,
 }
 
 /// The moment at which the suspended abort wakes.
@@ -48,13 +54,15 @@ enum Waking {
 }
 
 impl Trap {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::LateFence,
         Self::RisingStart,
         Self::LateCommit,
         Self::UnfinishedReturn,
         Self::SlowPreparation,
         Self::LostStep,
+        Self::LateCreation,
+        Self::AbortedReturn,
     ];
 }
 
@@ -67,6 +75,8 @@ impl World {
             Trap::UnfinishedReturn => self.interrupt_return(),
             Trap::SlowPreparation => self.prepare_slowly(),
             Trap::LostStep => self.lose_step(),
+            Trap::LateCreation => self.create_late(),
+            Trap::AbortedReturn => self.abort_return(),
         }
     }
 
@@ -130,6 +140,55 @@ impl World {
             self.journal.report(Violation::Reordered, "a commit has overtaken an earlier one".to_owned());
         }
         self.await_success(id);
+    }
+
+    fn create_late(&mut self) {
+        let late = self.launch(Action::Run, None);
+        self.run_until(PATIENCE, |world| {
+            world.clusters[Side::New].topics.get(STATE_TOPIC).is_some_and(|state| state.logs[0].end > 0)
+                || !world.processes[late].is_running()
+        });
+        self.spring(late, Strike::at(Phase::Copying, "CreateTopics", Fault::Before(Signal::Suspend)));
+        let abort = self.launch(Action::Abort, None);
+        self.await_success(abort);
+        let fault = pick(&mut self.random, &[Fault::LostResponse, Fault::LateRequest]);
+        self.processes[late].strike = Some(Strike::at(Phase::Copying, "CreateTopics", fault));
+        self.resume(late, false);
+        self.await_success(late);
+    }
+
+    fn abort_return(&mut self) {
+        self.move_from(Side::Old);
+        self.source = Side::New;
+        let partition = Partition::new(TOPICS[0], 0);
+        for _ in 0..=self.random.below(2) {
+            self.write_same_key(&partition);
+            let id =
+                self.start(Command { action: Action::Run, source: Side::New, timeout: None, wave: None });
+            self.run_until(PATIENCE, |world| world.processes[id].phase == Phase::Waiting);
+            let signal = pick(&mut self.random, &[Signal::Kill, Signal::Stop]);
+            self.signal(id, signal);
+            self.await_all();
+            let abort = self.launch(Action::Abort, None);
+            self.await_success(abort);
+            let copied = self.clusters[Side::Old].log(TOPICS[0], 0).unwrap().end;
+            self.write_same_key(&partition);
+            let topic = self.clusters[Side::New].topics.get_mut(TOPICS[0]).unwrap();
+            let log = &mut topic.logs[0];
+            if topic.configs.contains_key("cleanup.policy") {
+                log.compact(log.end);
+            } else {
+                log.start = copied;
+            }
+        }
+        self.move_from(Side::New);
+    }
+
+    fn write_same_key(&mut self, partition: &Partition) {
+        let log = self.clusters[self.source].log(&partition.topic, partition.index).unwrap();
+        let value = log.end.to_string();
+        let record = NewRecord::new(0, START + now()).key(b"same").value(value.as_bytes());
+        log.append(BatchBuilder::new(0).record(record).build().unwrap(), Author::Application).unwrap();
     }
 
     fn prepare_slowly(&mut self) {

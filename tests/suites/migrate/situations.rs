@@ -14,7 +14,8 @@ use verbatim_tests::{programs, run};
 
 pub(super) const SKIPPED: Scenario = ("skipped", a_group_that_starts_too_early_is_no_success);
 pub(super) const LEFT_BEHIND: Scenario = ("left", forgotten_copies_are_named_and_can_be_deleted);
-pub(super) const ALL: [Scenario; 9] = [
+pub(super) const ABORTED_RETURN: Scenario = ("undone", an_aborted_way_back_strands_nothing);
+pub(super) const ALL: [Scenario; 10] = [
     ("members", obstacles_come_at_once_and_before_the_fence),
     SKIPPED,
     ("shown", changes_and_idle_options_are_shown),
@@ -22,6 +23,7 @@ pub(super) const ALL: [Scenario; 9] = [
     ("rewound", a_group_that_moves_later_can_be_reset),
     ("swapped", swapped_addresses_are_noticed),
     ("expired", the_way_back_knows_of_retention),
+    ABORTED_RETURN,
     LEFT_BEHIND,
     ("reverse", a_standby_is_checked_before_the_move),
 ];
@@ -205,6 +207,28 @@ fn the_way_back_knows_of_retention(clusters: &Clusters, mode: Mode, prefix: &str
         migrate(&format!("--back --on-data-lost skip --replace {emptied} --replication-factor 1"))?.end(0)?;
     ended.says(&["--replication-factor has no effect", &format!("has deleted the records {trimmed}-0")])?;
     all.iter().try_for_each(|topic| are_equal(clusters, topic))
+}
+
+fn an_aborted_way_back_strands_nothing(clusters: &Clusters, mode: Mode, prefix: &str) -> anyhow::Result<()> {
+    let (Clusters { old, new, .. }, both) = (clusters, format!("{prefix}-."));
+    let all @ [trimmed, written] = &["a", "b"].map(|end| format!("{prefix}-{end}"));
+    all.iter().try_for_each(|topic| create(old, topic))?;
+    clusters.migrate(mode, &both, AT_ONCE)?.end(0)?;
+    new.run(&format!("write {trimmed} 0 10\n write {written} 0 10"))?;
+    let mut back = clusters.migrate(mode, &both, "--back")?;
+    back.reaches("waiting")?;
+    back.signal(Signal::INT)?;
+    back.end(1)?;
+    clusters.migrate(mode, &both, "--back --abort")?.end(0)?;
+
+    // The records that the way back has copied cannot be compared any more. Those of a forgotten producer follow them.
+    old.run(&format!("write {written} 0 3"))?;
+    all.iter().try_for_each(|topic| new.run(&format!("write {topic} 0 5\n trim {topic} 0 20")).map(drop))?;
+    let refused = clusters.migrate(mode, &both, "--back --dry-run")?.end(1)?;
+    let stranded = json!([{ "topic": written, "partition": 0, "from": 20, "to": 23, "records": 3 }]);
+    ensure!(refused.last("migration-plan")?["stranded"] == stranded, "not {stranded}: {refused}");
+    clusters.migrate(mode, trimmed, &format!("{AT_ONCE} --back"))?.end(0)?;
+    are_equal(clusters, trimmed)
 }
 
 fn forgotten_copies_are_named_and_can_be_deleted(

@@ -128,7 +128,7 @@ impl Copies {
                 let aborted = self.advance_all(vec![state.then(Stage::Aborted)]).await?.pop();
                 state = Arc::new(aborted.ok_or_else(|| changed(topic))?);
             }
-            let Origin { overrides, .. } = store.get(&state.claim, None)?.unwrap_or_default();
+            let Origin { overrides, was_source, .. } = store.get(&state.claim, None)?.unwrap_or_default();
             let real = claims.real_configs(topic).await?;
             let present = real.all.iter().filter(|(_, one)| one.is_override && one.value.is_some());
             let names: BTreeSet<&String> = present.map(|(name, _)| name).chain(overrides.keys()).collect();
@@ -149,8 +149,39 @@ impl Copies {
                 fence::set(&claims.cluster.with_permit(permit), &[topic]).await?;
                 protection::disown(claims, &fence::denial(topic)).await?;
             }
-            self.vacate(&[state]).await
+            self.detach(std::slice::from_ref(&state)).await?;
+            let released_at = if was_source { self.copied_ends(&state.claim).await? } else { Vec::new() };
+            self.advance_all(vec![CopyState { released_at, ..state.then(Stage::Vacant) }]).await.map(drop)
         })
+    }
+
+    /// Returns the offsets by partition up to which a copy has only records of its source.
+    async fn copied_ends(&self, claim: &Claim) -> Result<Vec<i64>, ClusterError> {
+        let mut checkpoints = self.claims.store.all::<Checkpoint>(claim)?;
+        let last = checkpoints.keys().copied().max().unwrap_or(-1);
+        let reading = (0..=last).map(|index| {
+            let (partition, checkpoint) =
+                (Partition { topic: claim.topic.clone(), index }, checkpoints.remove(&index));
+            Box::pin(async move {
+                let Some(checkpoint) = checkpoint else { return Ok(0) };
+                match self.copied_end(&partition, &checkpoint).await {
+                    // A user who cannot read the copy can still give it up.
+                    Err(error) if !error.is_temporary() => Ok(checkpoint.end),
+                    end => end,
+                }
+            }) as BoxFuture<'_, _>
+        });
+        concurrently(READING_MAX, reading.collect()).await.into_iter().collect()
+    }
+
+    async fn copied_end(&self, partition: &Partition, checkpoint: &Checkpoint) -> Result<i64, ClusterError> {
+        let cluster = &self.claims.cluster;
+        let end = offset(cluster, partition, At::Latest, false).await?;
+        if end <= checkpoint.end || checkpoint.spoiled.is_some() {
+            return Ok(end.min(checkpoint.end));
+        }
+        let unexpected = foreign::after(PartitionAt { cluster, partition }, checkpoint, end, true).await?;
+        Ok(unexpected.map_or(end, foreign::Unexpected::offset))
     }
 
     /// Checks that [`Self::release`] is possible, as of the last look at the state topic.
@@ -179,7 +210,13 @@ impl Copies {
             if !self.claims.has_state_topic().await? {
                 return Ok(());
             }
-            self.vacate(&self.deleted(topics).await?).await
+            let deleted = self.deleted(topics).await?;
+            self.detach(&deleted).await?;
+            let used = deleted.iter().filter(|state| {
+                state.stage != Stage::Vacant
+                    || !matches!(self.claims.store.intent(&state.claim.topic), Ok(None))
+            });
+            self.advance_all(used.map(|state| state.then(Stage::Vacant)).collect()).await.map(drop)
         })
     }
 
@@ -215,15 +252,10 @@ impl Copies {
         results.into_iter().filter_map(Result::err).find(ClusterError::is_temporary).map_or(Ok(()), Err)
     }
 
-    async fn vacate(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
+    /// Ends the transactions and the protection of these copies.
+    async fn detach(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
         self.end_transactions(states).await?;
-        protection::remove(&self.claims, states).await?;
-        let is_used = |state: &&Arc<CopyState>| {
-            state.stage != Stage::Vacant || !matches!(self.claims.store.intent(&state.claim.topic), Ok(None))
-        };
-        self.advance_all(states.iter().filter(is_used).map(|state| state.then(Stage::Vacant)).collect())
-            .await
-            .map(drop)
+        protection::remove(&self.claims, states).await
     }
 }
 

@@ -168,6 +168,16 @@ impl Copies {
         })
     }
 
+    /// Returns the [common ends](CopyState::common_ends) of a former source in this cluster and the topic with this id.
+    pub(crate) async fn common_ends(
+        &self,
+        (former, successor): (&TopicInfo, Uuid),
+        promoted_at: Option<&[i64]>,
+    ) -> Result<Option<Vec<i64>>, ClusterError> {
+        self.claims.sync_if_readable().await?;
+        Ok(self.claims.store.state(&former.name)?.common_ends((former.id, successor), promoted_at))
+    }
+
     /// Returns true if the last copy with this name had this source and was never promoted, as of [`Self::describe`].
     #[doc(hidden)]
     pub fn was_unpromoted(&self, topic: &str, source: Uuid) -> bool {

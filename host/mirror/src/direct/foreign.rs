@@ -19,6 +19,13 @@ pub(super) enum Unexpected {
     Repeated(i64),
 }
 
+impl Unexpected {
+    pub(super) const fn offset(self) -> i64 {
+        let (Self::Foreign(offset) | Self::Open(offset) | Self::Repeated(offset)) = self;
+        offset
+    }
+}
+
 /// Returns the first such batch between a checkpoint and `end`. Only other clients count unless `counts_repeats`.
 pub(super) async fn after(
     PartitionAt { cluster, partition }: PartitionAt<'_>,

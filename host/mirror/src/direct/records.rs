@@ -135,6 +135,9 @@ pub(crate) struct CopyState {
     pub(crate) decisions: u32,
     pub(crate) claim: Claim,
     pub(crate) stage: Stage,
+    /// If an abort has just released a former source, the offsets by partition up to which it had only copied records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) released_at: Vec<i64>,
 }
 
 /// The stages of a copy. Any process may undo `Sealed`, but `Promoted` is final.
@@ -163,14 +166,39 @@ pub(crate) enum Stage {
 
 impl CopyState {
     pub(crate) fn vacant(topic: &str) -> Self {
-        Self { step: 0, decisions: 0, claim: Claim::owner(topic.to_owned()), stage: Stage::Vacant }
+        let claim = Claim::owner(topic.to_owned());
+        Self { step: 0, decisions: 0, claim, stage: Stage::Vacant, released_at: Vec::new() }
     }
 
     /// Returns the state that follows this one.
     pub(crate) fn then(&self, stage: Stage) -> Self {
         let is_decision = stage == Stage::Aborted || stage.ends().is_some() && self.stage.ends().is_none();
         let decisions = self.decisions.saturating_add(is_decision.into());
-        Self { step: self.step.saturating_add(1), decisions, claim: self.claim.clone(), stage }
+        let (step, claim) = (self.step.saturating_add(1), self.claim.clone());
+        Self { step, decisions, claim, stage, released_at: Vec::new() }
+    }
+
+    /// Returns the offsets by partition up to which a former source is known to agree with its successor, given their ids
+    /// and the ends at the promotion. An aborted way back has extended this range.
+    pub(crate) fn common_ends(
+        &self,
+        (former, successor): (Uuid, Uuid),
+        promoted_at: Option<&[i64]>,
+    ) -> Option<Vec<i64>> {
+        // Without ids, only the record of a promotion relates two topics.
+        let is_related = (self.claim.topic_id, self.claim.source_topic_id) == (former, successor)
+            && (promoted_at.is_some() || !former.is_nil() && !successor.is_nil());
+        if !is_related || self.released_at.is_empty() {
+            return promoted_at.map(<[i64]>::to_vec);
+        }
+        let promoted = promoted_at.unwrap_or_default().iter().chain(std::iter::repeat(&0));
+        Some(
+            self.released_at
+                .iter()
+                .zip(promoted)
+                .map(|(released, promoted)| *released.max(promoted))
+                .collect(),
+        )
     }
 
     /// Returns true if the name is claimed for the topic with this id.
@@ -213,6 +241,9 @@ pub(crate) struct Origin {
     pub(crate) overrides: BTreeMap<String, String>,
     /// The number of times that source and copy have swapped their roles.
     pub(crate) reversals: u32,
+    /// True if the source is known to be a promoted copy of it.
+    #[serde(default)]
+    pub(crate) was_source: bool,
 }
 
 /// The offsets up to which the partitions were compared with the source. Written by a migration.
@@ -280,6 +311,23 @@ mod tests {
         for (name, value) in serde_json::from_str::<serde_json::Map<_, _>>(stored).unwrap() {
             assert_eq!(read.get(&name), Some(&value), "{name}");
         }
+    }
+
+    #[test]
+    fn an_aborted_way_back_extends_the_common_ends_of_its_own_topics() {
+        let ([nil, old, new], promoted) = ([0, 1, 2].map(Uuid::from_u128), Some([5, 2].as_slice()));
+        let released = |topic_id, source_topic_id| CopyState {
+            claim: Claim { topic_id, source_topic_id, ..Claim::owner("a".to_owned()) },
+            released_at: vec![10, 0, 3],
+            ..CopyState::vacant("a")
+        };
+        assert_eq!(released(old, new).common_ends((old, new), promoted), Some(vec![10, 2, 3]));
+        assert_eq!(released(old, new).common_ends((old, new), None), Some(vec![10, 0, 3]));
+        assert_eq!(released(old, new).common_ends((new, new), promoted), Some(vec![5, 2]));
+        assert_eq!(released(old, new).common_ends((old, old), None), None);
+        assert_eq!(released(nil, new).common_ends((nil, new), promoted), Some(vec![10, 2, 3]));
+        assert_eq!(released(nil, new).common_ends((nil, new), None), None);
+        assert_eq!(released(old, new).then(Stage::Copy).common_ends((old, new), None), None);
     }
 
     #[test]

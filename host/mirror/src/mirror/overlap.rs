@@ -1,6 +1,7 @@
 //! Finds out whether an existing partition has a prefix of its source's records, and where they differ.
 //!
-//! If the source was once a copy of this partition, they are the same up to its promotion, and only the end is compared.
+//! If the source was once a copy of this partition, they are the same up to its promotion, or as far as an aborted way back
+//! has copied, and only the end is compared.
 
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ use crate::rename::Renames;
 use crate::requests::PartitionAt;
 use crate::verify::{Both, Verdict, compare_partition};
 
-/// The number of offsets that are compared before a promotion.
+/// The number of offsets that are compared before the common end.
 const LAST: i64 = 1_000;
 /// Retention or an application may delete records while they are compared.
 const REPETITIONS_MAX: u32 = 3;
@@ -24,8 +25,8 @@ pub(super) struct Candidate<'a> {
     pub(super) rename: &'a Renames,
     pub(super) partition: Partition,
     pub(super) is_compacted: bool,
-    /// The end of the source at its promotion, if it was a direct copy of the existing partition.
-    pub(super) promoted_at: Option<i64>,
+    /// The recorded offset up to which both agree, if the source was a copy of the existing partition.
+    pub(super) common_end: Option<i64>,
 }
 
 /// The result of a comparison.
@@ -63,7 +64,7 @@ impl Candidate<'_> {
                 "{copy} has an open transaction, or is still written to"
             )));
         }
-        let common_end = match self.promoted_at {
+        let common_end = match self.common_end {
             Some(end) => Some(end.clamp(ours.start, ours.end)),
             None => {
                 self.is_exact_copy(&copy, Both { source: &theirs, target: &ours }).await?.then_some(ours.end)
@@ -99,13 +100,13 @@ impl Candidate<'_> {
         })
     }
 
-    /// Compares a range of offsets. Compaction excuses no difference after the promotion.
+    /// Compares a range of offsets. Compaction excuses no difference after the common end.
     async fn audit(
         &self,
         copy: &Partition,
         theirs: &Range<i64>,
         range: Range<i64>,
-        promoted_at: Option<i64>,
+        common_end: Option<i64>,
     ) -> Result<Audited, PartitionError> {
         let source = PartitionAt { cluster: self.clusters.source, partition: &self.partition };
         let copy = PartitionAt { cluster: self.clusters.target, partition: copy };
@@ -117,18 +118,18 @@ impl Candidate<'_> {
             rewriting: None,
             producer: None,
         };
-        let promoted_at = promoted_at.unwrap_or(range.end);
-        let before = audit.compare(range.start..promoted_at).await?;
-        if before.difference.is_some() || promoted_at == range.end {
+        let common_end = common_end.unwrap_or(range.end);
+        let before = audit.compare(range.start..common_end).await?;
+        if before.difference.is_some() || common_end == range.end {
             return Ok(before);
-        } else if promoted_at < theirs.start {
+        } else if common_end < theirs.start {
             let text = format!(
-                "the source has deleted the offsets from {promoted_at} on, which it got after its promotion"
+                "the source has deleted the offsets from {common_end} on, which it got after its promotion"
             );
-            return Ok(Audited { difference: Some((promoted_at, text)), ..before });
+            return Ok(Audited { difference: Some((common_end, text)), ..before });
         }
         audit.is_compacted = false;
-        let after = audit.compare(promoted_at..range.end).await?;
+        let after = audit.compare(common_end..range.end).await?;
         Ok(Audited {
             has_match: before.has_match || after.has_match,
             last_record: after.last_record.or(before.last_record),

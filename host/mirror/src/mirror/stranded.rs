@@ -9,6 +9,8 @@ use super::partition_error::{PartitionError, Side};
 use super::peek::question;
 use crate::committed::Visible;
 use crate::concurrently;
+use crate::direct::Copies;
+use crate::direct::claims::Claims;
 use crate::rename::Renames;
 use crate::requests::PartitionAt;
 use crate::verify::Both;
@@ -21,6 +23,7 @@ const COMPARING_MAX: usize = 16;
 pub struct Finder {
     former: Cluster,
     current: Cluster,
+    at_former: Copies,
 }
 
 /// The result for a topic.
@@ -70,7 +73,8 @@ pub type Receiver<'a> = &'a mut (dyn FnMut(StrandedRecord<'_>) -> Result<(), Str
 impl Finder {
     /// Creates the clients. It does not connect yet.
     pub fn new(former: &ClusterConfig, current: &ClusterConfig) -> Self {
-        Self { former: Cluster::converting(former.clone()), current: Cluster::converting(current.clone()) }
+        let (former, current) = (Cluster::converting(former.clone()), Cluster::converting(current.clone()));
+        Self { at_former: Copies::of(&Claims::of(former.clone())), former, current }
     }
 
     /// Compares the former topic with the current one. `promoted_at` contains the ends at the promotion of a direct copy.
@@ -88,11 +92,13 @@ impl Finder {
             let policy = configs.get("cleanup.policy").and_then(|policy| policy.value.as_deref());
             let (is_compacted, rename) =
                 (policy.is_some_and(|policy| policy.contains("compact")), &Renames::default());
+            let ends = self.at_former.common_ends((former, current.id), promoted_at);
+            let ends = question(Side::Target, ends).await.map_err(reason)?;
             let compared = former.partitions.iter().enumerate().map(|(place, info)| {
                 let partition = Partition { topic: former.name.clone(), index: info.index };
-                let promoted_at = promoted_at.map(|ends| ends.get(place).copied().unwrap_or(0));
+                let common_end = ends.as_ref().map(|ends| ends.get(place).copied().unwrap_or(0));
                 let clusters = Both { source: &self.current, target: &self.former };
-                let candidate = Candidate { clusters, rename, partition, is_compacted, promoted_at };
+                let candidate = Candidate { clusters, rename, partition, is_compacted, common_end };
                 Box::pin(self.compare_one(candidate, place < current.partitions.len()))
                     as BoxFuture<'_, Result<Compared, PartitionError>>
             });

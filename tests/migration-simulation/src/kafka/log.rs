@@ -24,6 +24,8 @@ pub(crate) struct Log {
     pub(crate) end: i64,
     /// Includes those below the start, for the oracles.
     pub(crate) batches: Vec<Batch>,
+    /// The records that compaction has removed, for the oracles.
+    pub(crate) cleaned: Vec<Record>,
     /// The first offset of each open transaction, by producer id.
     pub(crate) open: BTreeMap<i64, i64>,
     pub(super) aborted: Vec<Aborted>,
@@ -184,7 +186,9 @@ impl Log {
         let last: BTreeMap<_, _> = all.map(|record| (record.key.clone(), record.offset)).collect();
         self.batches.retain_mut(|Batch { header, records, bytes, .. }| {
             let before = records.len();
-            records.retain(|record| last.get(&record.key).is_none_or(|last| *last <= record.offset));
+            let is_replaced =
+                |record: &mut Record| last.get(&record.key).is_some_and(|last| *last > record.offset);
+            self.cleaned.extend(records.extract_if(.., is_replaced));
             if records.len() == before {
                 return true;
             }

@@ -71,7 +71,7 @@ impl Store {
                 is_complete,
             },
         };
-        Ok(CopyState { step: 0, decisions: stage.ends().is_some().into(), claim, stage })
+        Ok(CopyState { decisions: stage.ends().is_some().into(), claim, stage, ..CopyState::vacant(topic) })
     }
 
     /// Returns the stage of one copy, which is vacant once another has taken its name.

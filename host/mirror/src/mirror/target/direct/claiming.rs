@@ -163,31 +163,40 @@ impl DirectTarget {
             ));
         }
         let successor = self.successor(topic, found).await?;
-        let ends = successor.as_ref().and_then(|source| source.promoted_at.as_deref());
+        let promoted_at = successor.as_ref().and_then(|source| source.promoted_at.as_deref());
+        let state = self.claims.store.state(&topic.copy).map_err(of_target)?;
+        let ends = state.common_ends((found.id, topic.id), promoted_at);
         let compared = found.partitions.iter().enumerate().map(|(place, info)| {
             let candidate = Candidate {
                 clusters: Both { source: &self.source, target: &self.claims.cluster },
                 rename: &self.rename,
                 partition: Partition { topic: topic.name.clone(), index: info.index },
                 is_compacted: topic.tombstone_retention().is_some(),
-                promoted_at: ends.map(|ends| ends.get(place).copied().unwrap_or(0)),
+                common_end: ends.as_ref().map(|ends| ends.get(place).copied().unwrap_or(0)),
             };
             Box::pin(async move { candidate.compare().await }) as BoxFuture<'_, _>
         });
         let compared: Result<Vec<Overlap>, _> =
             concurrently(COMPARING_MAX, compared.collect()).await.into_iter().collect();
-        let checkpoints = self.checkpoints(topic, &compared?)?;
+        let compared = compared?;
+        let was_source = compared.iter().any(|one| one.was_source);
+        let checkpoints = self.checkpoints(topic, &compared, was_source)?;
         let origin = Origin {
             ends: checkpoints.iter().map(|one| one.end).collect(),
             overrides: overrides(real),
             reversals: successor.map_or(0, |source| source.reversals).saturating_add(1),
+            was_source,
         };
         Ok((origin, checkpoints))
     }
 
     /// Returns the checkpoint of each partition, unless one is no prefix.
-    fn checkpoints(&self, topic: &Topic, compared: &[Overlap]) -> Result<Vec<Checkpoint>, PartitionError> {
-        let was_source = compared.iter().any(|one| one.was_source);
+    fn checkpoints(
+        &self,
+        topic: &Topic,
+        compared: &[Overlap],
+        was_source: bool,
+    ) -> Result<Vec<Checkpoint>, PartitionError> {
         let mut checkpoints = Vec::new();
         for (index, Overlap { ours, theirs, difference, last_record, .. }) in compared.iter().enumerate() {
             let refuse = |why: &str| Err(no_prefix(&format!("{}-{index}", topic.copy), why));
