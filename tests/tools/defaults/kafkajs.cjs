@@ -27,11 +27,30 @@ async function write() {
 async function read() {
   const consumer = kafka.consumer({ groupId: topic })
   let joins = 0
-  consumer.on(consumer.events.GROUP_JOIN, () => joins++ > 0 && !mayRejoin && fail('it has joined its group again'))
+  // The next offsets by partition.
+  const [delivered, committed] = [new Map(), new Map()]
+  let resumed
+  consumer.on(consumer.events.COMMIT_OFFSETS, ({ payload }) => {
+    for (const { partition, offset } of payload.topics.flatMap(one => one.partitions)) committed.set(Number(partition), Number(offset))
+  })
+  consumer.on(consumer.events.GROUP_JOIN, () => {
+    if (joins++ === 0) return
+    if (!mayRejoin) fail('it has joined its group again')
+    resumed = new Map(committed)
+  })
+  const eachMessage = async ({ partition, message }) => {
+    const [offset, next] = [Number(message.offset), delivered.get(partition) ?? 0]
+    if (resumed && offset < next && offset >= (resumed.get(partition) ?? 0)) {
+      console.error(`the uncommitted offset ${offset} of partition ${partition} was delivered again`)
+      return
+    }
+    delivered.set(partition, offset + 1)
+    console.log(`read ${partition} ${message.value}`)
+  }
   consumer.on(consumer.events.CRASH, event => fail(event.payload.error))
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })
-  await consumer.run({ eachMessage: async ({ partition, message }) => console.log(`read ${partition} ${message.value}`) })
+  await consumer.run({ eachMessage })
 }
 
 Promise.all([write(), read()]).catch(fail)
