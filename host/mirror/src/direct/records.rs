@@ -331,6 +331,16 @@ mod tests {
     }
 
     #[test]
+    fn the_records_of_an_aborted_way_back_are_read_whole() {
+        is_kept::<Origin>(r#"{"ends":[5,2],"overrides":{},"reversals":1,"was_source":true}"#);
+        let id = "00000000-0000-0000-0000-000000000001";
+        is_kept::<CopyState>(&format!(
+            r#"{{"step":3,"decisions":1,"stage":"vacant","released_at":[10,6],
+            "claim":{{"topic":"a","copy_id":"{id}","topic_id":"{id}","source_topic_id":"{id}","producers":[1,2]}}}}"#
+        ));
+    }
+
+    #[test]
     fn the_records_of_version_1_are_read_whole() {
         let id = "00000000-0000-0000-0000-000000000001";
         is_kept::<Claim>(&format!(
