@@ -210,6 +210,10 @@ impl Nodes<'_> {
     /// Returns true if no data is lost when the replicas that a move has added are deleted.
     fn may_cancel(&self, partition: &Partition) -> bool {
         let Partition { replicas, adding, leader, isr, .. } = partition;
+        // The controller would refuse, or else make the first replica the leader, whatever data it has.
+        if isr.iter().all(|node| adding.contains(node)) {
+            return false;
+        }
         // A single new replica has never led, because its move ends when it is in sync.
         let is_unused = *leader == self.own && (replicas.len() == 2 || !may_have_data(partition));
         let keeps_data = self.stock(isr).any(|node| !adding.contains(&node));
@@ -314,6 +318,12 @@ mod tests {
         let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
         let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
         assert_eq!(step, Some(Step::Move(vec![1, 2])));
+    }
+
+    #[test]
+    fn a_move_that_adds_the_host_is_cancelled_only_when_a_stock_replica_is_in_sync() {
+        assert_eq!(step(&[1, 2, HOST], &[HOST], &[HOST]), Some(Step::Release));
+        assert_eq!(step(&[1, 2, HOST], &[HOST], &[HOST, 2]), Some(Step::Cancel));
     }
 
     #[test]
