@@ -64,11 +64,17 @@ impl Layout {
         let mut names = disk.list(folder).unwrap();
         names.retain(|name| name.ends_with(".log"));
         names.sort();
+        let files = disk.files();
         let segments = names.iter().map(|name| {
             let mut segment = Segment::new(name[..20].parse().unwrap());
             let bytes = disk.bytes(&folder.join(name));
             for frame in verbatim_batch::frames(&bytes) {
                 segment.add(frame.bytes(), config.index_interval_bytes, None);
+            }
+            // A sealed segment keeps its time index, with the entries that each close has added.
+            let times = folder.join(name).with_extension("timeindex");
+            if Some(name) != names.last() && files.contains(&times) {
+                (segment.times, segment.last_time) = (disk.bytes(&times).len() / 12, segment.largest);
             }
             segment
         });

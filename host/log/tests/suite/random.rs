@@ -72,6 +72,11 @@ fn normal_logs_survive_failures_and_crashes() {
 }
 
 #[test]
+fn a_sealed_segment_that_grows_again_keeps_its_time_index() {
+    World::new(3_115_667_930, Kind::Normal).run();
+}
+
+#[test]
 fn one_seed_repeats_a_run() {
     let run = |kind| {
         let mut world = World::new(77, kind);
