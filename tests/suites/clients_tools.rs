@@ -58,7 +58,7 @@ fn kafka_transactions_aborts_a_transaction_on_a_normal_topic_and_not_on_a_copy()
 
     let refused = abort("copy")?;
     ensure!(!refused.status.success() && refused.to_string().contains("POLICY_VIOLATION"), "{refused}");
-    ensure!(host.log().contains("promote the copy if the source is lost"), "{}", host.log());
+    host.logs("promote the copy if the source is lost")?;
     assert_eq!(client.latest(("copy", 0))?.0, 1);
     host.stop()
 }

@@ -40,7 +40,7 @@ fn a_gateway_delivers_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
     let checked = a_backlog_is_stored(&kcat, &gateway.bootstrap(), &client).and_then(|()| {
         is_explained(&client, "tight", 1)?;
         is_explained(&client, "uncompressed", 25)?;
-        ensure!(gateway.log().contains("size of batches of tight"));
+        gateway.logs("size of batches of tight")?;
         ensure!(gateway.get("/status.json")?.1.contains("after the changes of redact"));
         // The rule is not blamed for a batch that was too large before.
         let refused = client.produce(("tight", 0), None, &small(2)?)?;
@@ -66,7 +66,7 @@ fn a_host_stores_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
     let checked = a_backlog_is_stored(&kcat, &host.bootstrap(), &client)
         .and_then(|()| is_explained(&client, "tight", 1));
     checked.beside("the host", || host.log())?;
-    ensure!(host.log().contains("the changes of redact"), host.log());
+    host.logs("the changes of redact")?;
     host.stop()
 }
 

@@ -12,10 +12,9 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::{fs, thread};
+use verbatim_tests::BesideLog as _;
 use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::{Kafka, STEADY};
-use verbatim_tests::migration::PATIENCE;
-use verbatim_tests::{BesideLog as _, wait_for};
 
 /// A topic with a rule, which both clusters have.
 const RULED: &str = "ruled";
@@ -94,7 +93,5 @@ fn a_restart_compiles_nothing(site: &mut Site) -> anyhow::Result<()> {
 fn tls_at_a_plain_listener_is_named(site: &mut Site) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect(site.gateway.address())?;
     stream.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01])?;
-    wait_for("line in the log", PATIENCE, || {
-        Ok(site.gateway.log().contains("the client speaks TLS").then_some(()))
-    })
+    site.gateway.logs("the client speaks TLS").map(drop)
 }

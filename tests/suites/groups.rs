@@ -357,7 +357,7 @@ fn damage_in_the_journal_is_reported_and_affects_no_other_commits() -> anyhow::R
             let expected = if *group == "second" { Vec::new() } else { vec![before.clone()] };
             ensure!(committed(&host, group)? == expected, "{group}");
         }
-        let log = host.log();
+        let log = host.logs("skipped=")?;
         let output =
             log.lines().find(|line| line.contains("ERROR") && line.contains("journal")).context("untold")?;
         let names = ["group-offsets.1.journal", "position=", "skipped="];

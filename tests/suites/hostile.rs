@@ -9,7 +9,9 @@ use verbatim_fakes::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
+use verbatim_tests::wait_for;
 
+const PATIENCE: Duration = Duration::from_secs(20);
 const ADDRESS_SPACE_BYTES: u64 = 512 << 20;
 const GROWTH_KIB_MAX: u64 = 32 << 10;
 /// The number of closed connections that a host logs individually before it only counts them.
@@ -38,21 +40,32 @@ fn invalid_frames_close_the_connection_and_are_logged_once() -> anyhow::Result<(
         ),
     ];
     let mut peers = Vec::new();
+    let mut refuse = |bytes: &[u8], end| {
+        let (peer, response) = exchange(host.address(), bytes, end)?;
+        ensure!(response.is_empty(), "answered {response:02x?}");
+        peers.push(peer);
+        // A host logs after it has closed the connection, so later peers could use up the permitted lines first.
+        let is_logged = || peers.len() > TOLD_AT_ONCE || logged_peers(&home.log()) == peers;
+        wait_for(&format!("single line about {peer}"), PATIENCE, || Ok(is_logged().then_some(())))
+            .with_context(|| home.log())
+    };
     for (what, bytes) in hostile {
-        let (peer, response) = exchange(host.address(), bytes, false).context(*what)?;
-        ensure!(response.is_empty(), "{what}: answered {response:02x?}");
-        peers.push(((*what).to_owned(), peer.to_string()));
+        refuse(bytes, false).context(*what)?;
     }
     // A valid request that is truncated after each byte but the last.
     let whole = request(3, 1, &[0, 0, 0, 1, 0, 4, b's', b'e', b'e', b'n']);
     for len in 1..whole.len() {
-        let (peer, response) = exchange(host.address(), whole.get(..len).unwrap_or_default(), true)?;
-        ensure!(response.is_empty(), "cut after {len} bytes: answered {response:02x?}");
-        peers.push((format!("cut after {len} bytes"), peer.to_string()));
+        refuse(whole.get(..len).unwrap_or_default(), true).context(format!("cut after {len} bytes"))?;
     }
     still_serves(&mut host, "afterwards")?;
     host.stop()?;
-    logged_once(&home.log(), &peers)
+    let logged = logged_peers(&home.log());
+    for peer in &peers {
+        // The system may give two connections the same port.
+        let count = |all: &[SocketAddr]| all.iter().filter(|one| *one == peer).count();
+        ensure!(count(&logged) <= count(&peers), "{peer} is logged again:\n{}", home.log());
+    }
+    Ok(())
 }
 
 #[test]
@@ -111,16 +124,9 @@ fn random_data_and_incomplete_requests_have_no_lasting_effect() -> anyhow::Resul
     Ok(())
 }
 
-/// Checks that each of these peers has one line in the log of a stopped host. If there are many, only the first ones
-/// are logged individually.
-fn logged_once(log: &str, peers: &[(String, String)]) -> anyhow::Result<()> {
-    for (index, (what, peer)) in peers.iter().enumerate() {
-        let named = format!("peer={peer} ");
-        let lines: Vec<&str> = log.lines().filter(|line| line.contains(&named)).collect();
-        let is_logged = if index < TOLD_AT_ONCE { lines.len() == 1 } else { lines.len() <= 1 };
-        ensure!(is_logged, "{what}: log lines about the peer {peer}: {lines:#?}\n{log}");
-    }
-    Ok(())
+/// Returns the peer of each line that names one.
+fn logged_peers(log: &str) -> Vec<SocketAddr> {
+    log.lines().filter_map(|line| line.split_once("peer=")?.1.split_once(' ')?.0.parse().ok()).collect()
 }
 
 fn start() -> anyhow::Result<(Home, Host)> {
@@ -135,7 +141,7 @@ fn start() -> anyhow::Result<(Home, Host)> {
 fn exchange(address: SocketAddr, bytes: &[u8], end: bool) -> anyhow::Result<(SocketAddr, Vec<u8>)> {
     let mut stream = TcpStream::connect(address)?;
     let own = stream.local_addr()?;
-    stream.set_read_timeout(Some(Duration::from_secs(20)))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
     // The host may close the connection before it has read everything. The resulting write error is ignored.
     let _ = stream.write_all(bytes);
     if end {

@@ -13,10 +13,9 @@ use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::{Output, run};
-use verbatim_tests::{BesideLog as _, programs, skipped, wait_for, workspace};
+use verbatim_tests::{BesideLog as _, programs, skipped, workspace};
 
 const STORAGE_ERROR: i16 = 56;
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The leader epoch that makes the module of the last test panic.
 const PANICS_AT: i32 = 12_345_678;
@@ -88,8 +87,7 @@ fn swapped_and_panicking(module: &Module) -> anyhow::Result<()> {
     }
     ensure!(write(201, 3, PANICS_AT, &["v"])? == STORAGE_ERROR, "it panics");
     let message = format!("panic at src/lib.rs:{line}: epoch {PANICS_AT}");
-    wait_for("line of the panic", PATIENCE, || Ok(host.log().contains(&message).then_some(())))
-        .beside("the host", || host.log())?;
+    host.logs(&message)?;
     ensure!(write(201, 3, 3, &["v"])? == 0, "it goes on");
     drop(client);
     host.stop()
@@ -109,7 +107,7 @@ fn refusal_names_the_module(host: &Host, values: &[&str]) -> anyhow::Result<()> 
     let mirror = ["mirror", "--source", &source.bootstrap(), "--target", &host.bootstrap()];
     let mirror = host.verbatim(&[&mirror[..], &["--topics", "large", "--once"]].concat(), b"")?;
     ensure!(mirror.status.code() == Some(1), "{mirror}");
-    let log = host.log();
+    let log = host.logs("a module refused a write")?;
     let warning = log.lines().find(|line| line.contains("a module refused a write"));
     for output in [mirror.stdout.as_str(), warning.context(log.clone())?] {
         for part in

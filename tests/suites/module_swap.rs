@@ -114,11 +114,8 @@ fn swapped_modules_survive_a_restart_and_can_be_rolled_back() -> anyhow::Result<
     // A damaged file disables the swap, but not the host.
     fs::write(stored(&home, &one), b"damaged")?;
     let host = serving(&home)?;
-    ensure!(
-        only(&home, &host)?["sha256"] == own && host.log().contains("cannot restore the module"),
-        "{}",
-        host.log()
-    );
+    ensure!(only(&home, &host)?["sha256"] == own, "{}", host.log());
+    host.logs("cannot restore the module")?;
     host.stop()
 }
 

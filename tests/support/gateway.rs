@@ -202,6 +202,14 @@ impl Gateway {
         read(&self.log)
     }
 
+    /// Waits until its log contains this text, and returns the log. Clients can see an event before its line is written.
+    ///
+    /// # Errors
+    /// Fails if the text does not appear in time.
+    pub fn logs(&self, text: &str) -> anyhow::Result<String> {
+        crate::wait_for_line("the gateway", text, PATIENCE, || self.log())
+    }
+
     /// Returns the folder that it uses instead of the user's cache.
     pub fn cache(&self) -> &Path {
         self.cache.path()

@@ -197,6 +197,14 @@ impl Host {
         read_log(&self.log)
     }
 
+    /// Waits until its log contains this text, and returns the log. Clients can see an event before its line is written.
+    ///
+    /// # Errors
+    /// Fails if the text does not appear in time.
+    pub fn logs(&self, text: &str) -> anyhow::Result<String> {
+        crate::wait_for_line("the host", text, PATIENCE, || self.log())
+    }
+
     /// Returns the address of the metrics that the host printed. Requires `--metrics-listen`.
     ///
     /// # Errors

@@ -132,6 +132,16 @@ pub fn watch_for<T>(
     poll(what, patience, SHORTEST_PAUSE, probe)
 }
 
+fn wait_for_line(
+    whose: &str,
+    text: &str,
+    patience: Duration,
+    log: impl Fn() -> String,
+) -> anyhow::Result<String> {
+    let probe = || Ok(Some(log()).filter(|log| log.contains(text)));
+    wait_for(&format!("line with {text:?}"), patience, probe).beside(whose, &log)
+}
+
 fn poll<T>(
     what: &str,
     patience: Duration,

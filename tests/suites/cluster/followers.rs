@@ -175,7 +175,7 @@ impl Trial {
         let more = sized(2..6, 100_000)?;
         self.write("idle", &order((2, 1), (0, 6), 1), &more)?;
         // On a busy machine, it may also leave the in-sync replicas before it has tried to write.
-        wait_for("disk failure", PATIENCE, || Ok(second.log().contains("disk failure").then_some(())))?;
+        second.logs("disk failure")?;
         has_second(false)?;
         second.free_disk()?;
         has_second(true)?;
@@ -185,9 +185,7 @@ impl Trial {
         })?;
         let log = second.log();
         ensure!(log.matches("disk failure").count() == 1, "{log}");
-        wait_for("message about the disk", PATIENCE, || {
-            Ok(second.log().contains("the disk has room again").then_some(()))
-        })
+        second.logs("the disk has room again").map(drop)
     }
 
     /// Creates a copy with these batches on all brokers.

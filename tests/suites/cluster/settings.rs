@@ -139,7 +139,7 @@ impl Trial {
         // A value that equals the cluster's default is not set.
         ensure!(self.settings("kept")?.get("min.compaction.lag.ms").is_some_and(|(_, is_set)| !is_set));
         if !has_levels {
-            ensure!(self.home.log().contains("the cluster does not know a setting of the source"));
+            self.host.logs("the cluster does not know a setting of the source")?;
             return Ok(());
         }
         self.has_settings("own", &[("compression.zstd.level", "5"), ("compression.lz4.level", "9")])

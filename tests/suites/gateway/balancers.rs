@@ -1,6 +1,6 @@
 //! The PROXY protocol.
 
-use super::scene::{PATIENCE, Scene};
+use super::scene::Scene;
 use super::wire::Wire;
 use anyhow::ensure;
 use std::io::Write as _;
@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::gateway::Gateway;
-use verbatim_tests::wait_for;
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
@@ -21,10 +20,6 @@ fn connect(address: SocketAddr, header: &[u8], size: usize) -> anyhow::Result<Wi
         std::thread::sleep(Duration::from_millis(1));
     }
     Ok(wire)
-}
-
-fn logs(gateway: &Gateway, text: &str) -> anyhow::Result<()> {
-    wait_for(text, PATIENCE, || Ok(gateway.log().contains(text).then_some(())))
 }
 
 pub(super) fn only_named_ones_tell_the_clients(scene: &Scene) -> anyhow::Result<()> {
@@ -56,14 +51,14 @@ pub(super) fn only_named_ones_tell_the_clients(scene: &Scene) -> anyhow::Result<
         status
     );
     ensure!(connect(address, &text, 100)?.ends(), "the limit does not apply to the client's address");
-    logs(&gateway, "peer=192.0.2.7:50000")?;
+    gateway.logs("peer=192.0.2.7:50000")?;
     for wrong in
         [&b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"[..], b"PROXY TCP4 here there 1 2\r\n", &[b'P'; 200]]
     {
         ensure!(connect(address, wrong, 200)?.ends(), "{wrong:?} is accepted");
     }
-    logs(&gateway, "no valid PROXY header")?;
+    gateway.logs("no valid PROXY header")?;
     ensure!(connect(scene.gateway.broker(1)?, &text, 100)?.ends());
-    logs(&scene.gateway, "add its address to --proxy-protocol-from")?;
+    scene.gateway.logs("add its address to --proxy-protocol-from")?;
     gateway.stop()
 }

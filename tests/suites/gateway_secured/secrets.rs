@@ -22,7 +22,7 @@ pub(super) fn own_password(cluster: &Cluster) -> anyhow::Result<()> {
         running.reports("correct the changed client properties")?;
         fs::write(running.file_of("command-config"), login("second"))?;
         has_no_problem(running)?;
-        ensure!(running.gateway.log().contains("the cluster accepts them"));
+        running.gateway.logs("the cluster accepts them")?;
         soon(|| running.admits(&cluster.plain("shop"), "shop"))
     })
 }

@@ -30,7 +30,7 @@ pub(super) fn a_failover_keeps_the_rules(site: &mut Site) -> anyhow::Result<()> 
     client(&site.new)?.create(LATER)?;
     client(&site.new)?.create("fresh-after-loss")?;
     [RULED, LATER, "fresh-after-loss"].into_iter().try_for_each(|topic| check_rule(&at_new, topic))?;
-    ensure!(at_new.log().contains("now has those that the gateways of another cluster"), at_new.log());
+    at_new.logs("now has those that the gateways of another cluster")?;
     // A removed rule must not come back from the copy.
     at_new.module(&["remove", "has-id", "--topics", &format!("{RULED},{LATER}")])?.success()?;
     at_new.stop().and_then(|()| at_new.start_again())?;
@@ -91,7 +91,8 @@ impl Site {
 
     fn stops_until_accepted(&mut self, sign: &str) -> anyhow::Result<()> {
         ["/readyz", "/status.json"].into_iter().try_for_each(|path| self.wait_for_page(path, sign))?;
-        ensure!(self.gateway.get("/readyz")?.0 == 503 && self.gateway.log().contains(sign));
+        ensure!(self.gateway.get("/readyz")?.0 == 503);
+        self.gateway.logs(sign)?;
         let mut wire = Wire::connect(self.gateway.address())?;
         wire.send(9, &produce(RULED, &[r#"{"id":"valid"}"#])?)?;
         eventually("sign in the topic", || {

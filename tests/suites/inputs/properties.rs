@@ -107,11 +107,8 @@ fn a_host_applies_the_file_of_a_broker_or_names_what_it_ignores() -> anyhow::Res
     client("sasl.username=admin\nsasl.password=a\\b#c=d")?;
     desk.expect(&create, 0, &[])?;
     let unused = "properties=\"listener.name.controller.ssl.keystore.password, principal.builder.class\"";
-    ensure!(
-        host.log().contains(unused) && host.log().contains("GSSAPI in sasl.enabled.mechanisms has no effect"),
-        "{}",
-        host.log()
-    );
+    host.logs(unused)?;
+    host.logs("GSSAPI in sasl.enabled.mechanisms has no effect")?;
     let serve = "serve --dry-run --data data --listener-config server.properties --listen";
     desk.expect(&format!("{serve} CLIENTS://localhost:0"), 0, &[unused])?;
     desk.expect(

@@ -49,7 +49,7 @@ fn round_trip(gateway: &Gateway, (old, new): (&OldKafka, &Kafka), program: &Tool
     };
     // There is no group yet.
     migrate("--dry-run")?.end(0)?.says(&[LIMIT, "the gateways have seen none"])?;
-    ensure!(gateway.log().contains(LIMIT), gateway.log());
+    gateway.logs(LIMIT)?;
     let application = Application::start(
         "kafka-python",
         Command::new(program.program()).args([&gateway.bootstrap(), "kafka-python"]),

@@ -236,11 +236,7 @@ fn renew(site: &Site, authority: &Authority, port: u16) -> anyhow::Result<()> {
         .issue(|| authority.is_presented(port, "bootstrap").context("with a key that does not match"))?;
     authority.is_presented(port, "bootstrap").context("after the renewal")?;
     // HAProxy may give each connection to the same gateway, so only the logs speak for both.
-    site.gateways.iter().try_for_each(|gateway| {
-        wait_for("the renewal in the log", PATIENCE, || {
-            Ok(gateway.log().contains("certificates have changed").then_some(()))
-        })
-    })
+    site.gateways.iter().try_for_each(|gateway| gateway.logs("certificates have changed").map(drop))
 }
 
 /// Follows the runbook for one gateway.

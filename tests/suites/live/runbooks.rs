@@ -105,7 +105,7 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
     for gateway in &site.gateways {
         let fell_back = || gateway.metric(r#"verbatim_gateway_holds_total{outcome="fell-back"}"#);
         wait_for("count of the fall-back", PATIENCE, || Ok((fell_back()? == 1).then_some(())))?;
-        ensure!(gateway.log().contains("the switch has fallen back"), gateway.log());
+        gateway.logs("the switch has fallen back")?;
     }
     page.section("The clients are at the old cluster")?.follow().map(drop)
 }

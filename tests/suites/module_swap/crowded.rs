@@ -13,8 +13,7 @@ fn unauthorized_connections_do_not_exclude_the_owner() -> anyhow::Result<()> {
     let token = token.to_str().context("not UTF-8")?;
     let home = Home::new()?.arguments(&["--control-listen", "127.0.0.1:0", "--control-token-file", token]);
     let host = serving(&home)?;
-    let log = host.log();
-    ensure!(log.contains("other users can read the token file"), "{log}");
+    let log = host.logs("other users can read the token file")?;
     let address = log.split(", control ").nth(1).and_then(|rest| rest.split_whitespace().next());
     let address = address.context(log.clone())?;
     let silent: Vec<TcpStream> =
@@ -42,11 +41,8 @@ fn a_host_starts_without_its_control_socket() -> anyhow::Result<()> {
     fs::create_dir_all(&place)?;
     let host = serving(&home)?;
     host.create_topic("orders", 1, &[])?;
-    let log = host.log();
-    ensure!(
-        log.contains("cannot create the control socket") && log.contains(&place.display().to_string()),
-        "{log}"
-    );
+    let log = host.logs("cannot create the control socket")?;
+    ensure!(log.contains(&place.display().to_string()), "{log}");
     host.stop()?;
     fs::remove_dir(&place)?;
     let host = serving(&home)?;

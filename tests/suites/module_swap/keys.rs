@@ -35,10 +35,7 @@ fn no_module_stores_what_it_does_not_protect() -> anyhow::Result<()> {
     let home = home.without_arguments().arguments(&["--module", &format!("redact={}", checking.display())]);
     let host = serving(&home)?;
     let starts = || {
-        ensure!(
-            host.log().contains("the module does not support the topics that select it"),
-            "nothing was logged"
-        );
+        host.logs("the module does not support the topics that select it")?;
         is_masked(&host, "right")?;
         is_not_stored(&host, "wrong", "redact.mask.jsn")?;
         host.verbatim(&["topic", "delete", "wrong"], b"")?.success()
@@ -98,6 +95,6 @@ fn is_not_stored(host: &Host, topic: &str, key: &str) -> anyhow::Result<()> {
     let response = write(host, topic)?;
     let stored = stored(host, topic)?;
     ensure!(response.error_code == NOT_STORED && !stored.contains(SECRET), "{response:?}: {stored}");
-    ensure!(host.log().contains(key), "the log does not name {key}");
+    host.logs(key)?;
     Ok(())
 }

@@ -65,7 +65,7 @@ fn a_module_is_not_swapped_in_for_topics_that_it_does_not_judge() -> anyhow::Res
     let home = home.without_arguments().arguments(&["--module", &mine, "--module", &theirs]);
     let host = serving(&home)?;
     let why = "does not judge exact topics, but these select it by produce.module=`theirs`: f";
-    ensure!(host.log().contains(why), "{}", host.log());
+    host.logs(why)?;
     host.stop()
 }
 

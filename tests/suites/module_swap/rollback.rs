@@ -156,11 +156,8 @@ fn is_reported(home: &Home, host: &Host, own: &Value) -> anyhow::Result<()> {
     ] {
         ensure!(metrics.lines().any(|found| found == line), "no line {line}\n{metrics}");
     }
-    let log = host.log();
-    ensure!(
-        log.contains("unexpected producer id") && log.contains("rolled back a module automatically"),
-        "{log}"
-    );
+    host.logs("unexpected producer id")?;
+    host.logs("rolled back a module automatically")?;
     Ok(())
 }
 

@@ -83,7 +83,7 @@ fn only_a_host_with_the_version_leads(
     wait_for("report of the other host", PATIENCE, is_reported).beside("the host", || second.log())?;
     other.stop()?;
     is_answered(&second, (NOT_LEADER, ""))?;
-    ensure!(second.log().contains("not leading the copies that it judges"), "{}", second.log());
+    second.logs("not leading the copies that it judges")?;
 
     folder.at(&second, &["remove", "suffix", "--topics", "orders"])?.success()?;
     folder.at(&second, &["remove", "suffix"])?.success()?;
