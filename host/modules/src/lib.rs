@@ -95,6 +95,7 @@ struct Named {
     /// The module that the host was started with; `None` if the name was added later.
     own: Option<Own>,
     /// True if the module in service at the start was swapped in earlier, so that a rollback is possible.
+    #[cfg_attr(not(feature = "host"), expect(dead_code, reason = "only a host reads it"))]
     was_swapped: bool,
     /// Locked during a swap or a rollback.
     changing: Mutex<()>,
