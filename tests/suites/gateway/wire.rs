@@ -5,6 +5,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::ops::RangeInclusive;
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{
@@ -37,9 +38,28 @@ impl Wire {
     }
 
     pub(crate) fn send_body<R: Request>(&mut self, version: i16, body: &[u8]) -> anyhow::Result<i32> {
-        self.sent += 1;
-        self.stream.write_all(&frame((R::KEY, version), R::header_version(version), self.sent, body)?)?;
+        let frame = self.next_frame::<R>(version, body)?;
+        self.stream.write_all(&frame)?;
         Ok(self.sent)
+    }
+
+    /// Sends a request several times in one write, so that the copies arrive together. Returns their correlation ids.
+    pub(crate) fn send_together<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        count: usize,
+    ) -> anyhow::Result<RangeInclusive<i32>> {
+        let (first, body) = (self.sent + 1, encoded(version, request)?);
+        let frames = (0..count).map(|_| self.next_frame::<R>(version, &body));
+        let frames = frames.collect::<anyhow::Result<Vec<_>>>()?;
+        self.stream.write_all(&frames.concat())?;
+        Ok(first..=self.sent)
+    }
+
+    fn next_frame<R: Request>(&mut self, version: i16, body: &[u8]) -> anyhow::Result<Vec<u8>> {
+        self.sent += 1;
+        frame((R::KEY, version), R::header_version(version), self.sent, body)
     }
 
     /// Reads the next response, which must have this correlation id.

@@ -105,7 +105,8 @@ fn no_write_overtakes(site: &Plain) -> anyhow::Result<()> {
             .next()
     });
     fresh.call(9, &request)?;
-    let ids = (0..IN_FLIGHT).map(|_| stale.send(9, &request)).collect::<anyhow::Result<Vec<_>>>()?;
+    // A gateway can order only the writes that it has received. The first response must show that it has all of them.
+    let ids = stale.send_together(9, &request, IN_FLIGHT)?;
     let mut offsets = Vec::new();
     for id in ids {
         offsets.push(offset(stale.receive::<ProduceRequest>(9, id)?));
