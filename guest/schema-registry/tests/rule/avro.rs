@@ -53,7 +53,6 @@ fn random_value(rng: &mut Rng, depth: usize) -> Value {
 #[test]
 fn random_and_damaged_records_get_the_verdicts_of_the_library() {
     avro(ALL_TYPES);
-    apache_avro::util::max_allocation_bytes(1 << 20);
     let (mut rng, parsed) = (random(), apache_avro::Schema::parse_str(ALL_TYPES).unwrap());
     let writer = GenericDatumWriter::builder(&parsed).build().unwrap();
     let reader = GenericDatumReader::builder(&parsed).build().unwrap();
