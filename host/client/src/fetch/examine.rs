@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use verbatim_batch::{Header, frames};
+use verbatim_batch::{Frame, Header, crc_matches, frames};
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -119,7 +119,7 @@ async fn fetch_witnesses(
             let (index, batch, _) = one;
             let origin = match found {
                 PartitionResult::Data { whole, .. } => {
-                    let first = frames(&whole.batches).next().and_then(|frame| frame.header());
+                    let first = frames(&whole.batches).next().and_then(intact_header);
                     first.map_or(Origin::Unsure, |first| origin(&batch, &first))
                 }
                 // Only the first partition gets a batch that exceeds the limits.
@@ -139,6 +139,11 @@ async fn fetch_witnesses(
         }
     }
     Ok(())
+}
+
+/// Returns the header of a batch, unless the batch is damaged and would look like another one.
+fn intact_header(frame: Frame<'_>) -> Option<Header> {
+    frame.header().filter(|_| crc_matches(frame.bytes()))
 }
 
 /// Compares a witness with the batch that the leader now returns for its last offset.
@@ -169,12 +174,13 @@ impl Witness {
 
     /// Returns the witness after a response, or `None` if the response contains nothing new.
     fn after(self, found: &PartitionResult) -> Option<Self> {
-        let (batch, leader) = match found {
-            PartitionResult::Data { whole, leader, .. } => (frames(&whole.batches).last()?.header(), leader),
+        let (last, leader) = match found {
+            PartitionResult::Data { whole, leader, .. } => (frames(&whole.batches).last(), leader),
             PartitionResult::Nothing { leader, .. } => (None, leader),
             _ => return None,
         };
         let state = Some((leader.epoch, leader.log_start));
-        (batch.is_some() || state != self.state).then_some(Self { batch: batch.or(self.batch), state })
+        (last.is_some() || state != self.state)
+            .then(|| Self { batch: last.and_then(intact_header).or(self.batch), state })
     }
 }

@@ -135,7 +135,7 @@ impl Shared {
         line.put(place);
         line.leader_epoch = leader_epoch;
         line.incarnation = incarnation.or(line.incarnation);
-        (line.stop, line.reported, line.explained, line.damaged) = (None, None, None, None);
+        (line.reported, line.damaged) = (None, None);
         (line.failures, line.bytes_wanted, line.withheld_since) = (0, 0, None);
         let generation = line.generation;
         drop(states);
@@ -229,11 +229,11 @@ impl Shared {
 }
 
 impl FollowedPartition {
-    /// Sets the position. Responses to earlier requests are then ignored.
+    /// Sets the position. Responses to earlier requests are then ignored, also those that have already arrived.
     fn put(&mut self, place: FetchPosition) {
         self.generation = self.generation.saturating_add(1);
         self.place = place;
-        self.piece = None;
+        (self.piece, self.stop, self.explained) = (None, None, None);
         self.phase = Phase::Finding;
     }
 

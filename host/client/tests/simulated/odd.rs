@@ -129,6 +129,49 @@ async fn batches_that_are_damaged_only_once_do_not_stop_the_partition() {
     assert!(read_to(&mut followed, 10).await == brokers.log(0).bytes_from(0));
 }
 
+/// Changes this byte of the last batch.
+fn damage_last_batch(response: &mut FetchResponse, at: usize) {
+    let records = only(response).records.as_mut().unwrap();
+    let mut bytes = records.to_vec();
+    bytes[verbatim_batch::frames(records).last().unwrap().range().start + at] ^= 1;
+    *records = bytes.into();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answer_to_a_position_from_a_damaged_batch_does_not_stop_the_partition() {
+    const LAST_OFFSET_DELTA_AT: usize = 23;
+    // The answer arrives while the checksum of this large batch is verified.
+    let brokers = Brokers::start(1, vec![Log::new(1).filled(1, 16 << 20)]).await;
+    for _ in 0..5 {
+        bend_data(&brokers, 1, |response| damage_last_batch(response, LAST_OFFSET_DELTA_AT));
+        let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
+        assert!(read_to(&mut followed, 1).await == brokers.log(0).batches[0]);
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_batch_is_no_sign_of_another_topic() {
+    const TIMESTAMP_AT: usize = 30;
+    // The responses have the first batches, the new one, and the last of the first ones for comparison.
+    for damaged in 1..=3 {
+        let log = Log { topic_id: uuid::Uuid::nil(), ..Log::new(1).filled(10, 100) };
+        let brokers = Brokers::start(1, vec![log]).await;
+        brokers.state().fetch_version_max = 11;
+        let mut count = 0;
+        let seen = bend_data(&brokers, damaged, move |response| {
+            count += 1;
+            if count == damaged {
+                damage_last_batch(response, TIMESTAMP_AT);
+            }
+        });
+        let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
+        let first = read_to(&mut followed, 10).await;
+        brokers.change(0, |log| log.append(100));
+        assert!([first, read_to(&mut followed, 11).await].concat() == brokers.log(0).bytes_from(0));
+        assert_eq!(seen.load(Ordering::SeqCst), damaged);
+    }
+}
+
 #[tokio::test]
 async fn a_batch_that_stays_damaged_stops_the_partition() {
     let mut log = Log::new(1).filled(10, 100);
