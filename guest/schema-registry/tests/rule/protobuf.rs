@@ -68,6 +68,20 @@ fn random_message(rng: &mut Rng, descriptor: &MessageDescriptor, depth: usize) -
     message
 }
 
+/// Returns true if the rule refuses a message of `ALL_TYPES` for the wire type of the map `m`.
+fn map_has_wrong_wire_type(bytes: &[u8]) -> bool {
+    const END_OF_MAP: u8 = 13 << 3 | 4;
+    let is_refused = |bytes: &[u8]| match verdict(first(bytes)) {
+        Verdict::Refuse(why) => why.contains("/m\"") && why.contains("wire type"),
+        _ => false,
+    };
+    // The refusal of the end of a group names no field, but that of its beginning does.
+    let begun = |at: usize| [&bytes[..at], &[bytes[at] - 1], &bytes[at + 1..]].concat();
+    let is_end = matches!(verdict(first(bytes)), Verdict::Refuse(why) if why.contains("has not begun"));
+    is_refused(bytes)
+        || is_end && (0..bytes.len()).any(|at| bytes[at] & 0x7f == END_OF_MAP && is_refused(&begun(at)))
+}
+
 #[test]
 fn random_and_damaged_records_get_the_verdicts_of_the_library() {
     let (mut rng, all) = (random(), pool(ALL_TYPES).get_message_by_name("shop.v1.All").unwrap());
@@ -82,9 +96,8 @@ fn random_and_damaged_records_get_the_verdicts_of_the_library() {
                 let (decoded, verdict) =
                     (DynamicMessage::decode(all.clone(), bytes.as_slice()), verdict(first(&bytes)));
                 // The library ignores the wire type of a map.
-                let is_map = matches!(&verdict, Verdict::Refuse(why) if why.contains("/m\"") && why.contains("wire type"));
                 assert!(
-                    is_map || decoded.is_ok() == (verdict == Verdict::Accept),
+                    decoded.is_ok() == (verdict == Verdict::Accept) || map_has_wrong_wire_type(&bytes),
                     "{verdict:?}, {:?}: {bytes:?}",
                     decoded.err()
                 );
@@ -107,6 +120,7 @@ fn a_refusal_has_the_place_and_the_cause_but_no_data() {
         (b"\x52\x03abc", "packed number is incomplete"),
         (b"\0\0", "invalid number"),
         (b"\x0c", "has not begun"),
+        (b"\x6c\0", "has not begun"),
         (b"\x87\x01", "invalid wire type"),
     ] {
         refuses(first(message), expected);
