@@ -37,6 +37,13 @@ fn lenient_syntax_has_the_meaning_that_javascript_or_java_gives_it() {
         (r"(?s)\Aa.b\z", "a\nb", "a\nbc"),
         (r"^[\p{XDigit}-]+\P{Alnum}$", "a-1!", "a-1g"),
         (r"^[^]$", "\n", "ab"),
+        (r"\A[^]\z", "\n", "ab"),
+        (r"(?i)^[^][a]$", "\nA", "b"),
+        (r"(?i)^[^]\[]+$", "ab", "a["),
+        (r"\A[](?i)-[]\z", "?", "a"),
+        (r"\A[]a]+\z", "a]", "b"),
+        (r"(?i)^\[[^]]+]$", "[ab]", "[]]]"),
+        (r"^(?!b)[^]]\p{Alnum}$", "a1", "a]1"),
         (r"^\uD83D\uDE00$", "😀", "a"),
     ] {
         for draft in DRAFTS {
@@ -94,7 +101,7 @@ fn a_refusal_says_what_is_wrong() {
 fn a_pattern_that_the_library_accepts_keeps_its_meaning() {
     let parts = [
         "[", "[", "]", "]", "^", "-", "-", "\\", r"\w", r"\d", ".", "a", "z", "é", "{", "}", "1", ",", "&",
-        "(", ")", "*", ":",
+        "(", ")", "*", ":", "[]", "[^]", "|", "(?i)", r"\A", r"\z",
     ];
     let (mut rng, options) =
         (random(), jsonschema::options().with_pattern_options(jsonschema::PatternOptions::regex()));

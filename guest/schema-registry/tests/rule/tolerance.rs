@@ -15,6 +15,13 @@ use super::{
 const DRAFT_4: &str = "http://json-schema.org/draft-04/schema#";
 
 #[test]
+fn a_large_count_keeps_a_bracket_in_its_class() {
+    json(&json!({"$schema": "https://json-schema.org/draft/2020-12/schema", "pattern": "^[^]]{1,40000}$"}));
+    accepts(r#""xy""#);
+    refuses(r#""x]""#, "violates `pattern`");
+}
+
+#[test]
 fn json_schemas_with_rich_patterns_or_harmless_flaws_are_enforced() {
     for (pattern, valid, invalid) in [
         (r"^(?![.]$)[0-9]*[.]?[0-9]*$", "12.50", "."),

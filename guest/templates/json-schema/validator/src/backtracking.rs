@@ -3,7 +3,7 @@
 use jsonschema_regex::{Search, search_form, to_rust_regex};
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
-use crate::strict::pieces;
+use crate::strict::{Dialect, pieces};
 
 /// Stands for what only backtracking can match. It is parsed as [`Look::StartCRLF`].
 const MARK: &str = "(?mR:^)";
@@ -18,7 +18,7 @@ pub(crate) fn marked(pattern: &str) -> Option<Hir> {
         [b'\\', b'1'..=b'9' | b'k'] => MARK.to_owned(),
         _ => piece,
     };
-    let text: String = pieces(pattern).map(mark).collect();
+    let text: String = pieces(pattern, Dialect::Java).map(mark).collect();
     let group = format!("(?:{MARK}");
     let text = ["(?=", "(?!", "(?<=", "(?<!"].iter().fold(text, |text, start| text.replace(start, &group));
     if text.contains(MARK) && meaning(pattern).is_none() { meaning(&text) } else { None }
@@ -26,7 +26,7 @@ pub(crate) fn marked(pattern: &str) -> Option<Hir> {
 
 /// Returns a pattern with the same meaning, in which backtracking counts repeated classes. An automaton needs a copy for each time.
 pub fn counted(pattern: &str) -> String {
-    let (mut rest, mut out) = (pieces(pattern).peekable(), String::new());
+    let (mut rest, mut out) = (pieces(pattern, Dialect::Java).peekable(), String::new());
     while let Some(piece) = rest.next() {
         let is_class = ["[", ".", r"\p", r"\P", r"\S", r"\w"].iter().any(|start| piece.starts_with(start));
         if is_class && rest.peek().is_some_and(|next| next.starts_with('{')) {

@@ -1,6 +1,6 @@
 //! Rewrites the flags, anchors and classes of Java's patterns into the syntax of ECMA-262.
 
-use crate::strict::pieces;
+use crate::strict::{Dialect, pieces};
 
 /// The classes that are not also properties of Unicode.
 const CLASSES: [(&str, &str); 5] = [
@@ -13,7 +13,7 @@ const CLASSES: [(&str, &str); 5] = [
 
 /// Returns the rewritten pattern, if it has any such syntax.
 pub(crate) fn translated(pattern: &str) -> Option<String> {
-    let all: Vec<String> = pieces(pattern).collect();
+    let all: Vec<String> = pieces(pattern, Dialect::Java).collect();
     let (mut rest, mut out) = (all.as_slice(), String::new());
     // Flags last until their group ends, so they become a group in each of its remaining alternatives.
     let (mut flags, mut outer, mut dot_is_all) = (Vec::new(), Vec::new(), false);

@@ -5,7 +5,7 @@ use regex_syntax::hir::Hir;
 use serde_json::{Map, Value};
 
 use crate::message::shortened;
-use crate::strict::strict;
+use crate::strict::{Dialect, strict};
 use crate::{backtracking, java};
 
 /// A value of `pattern`, or a name in `patternProperties`.
@@ -70,17 +70,17 @@ fn has_backreference(text: &str) -> bool {
 
 /// Returns the pattern in a form that the library accepts, if there is one.
 fn repaired(text: &str) -> String {
-    if let Some(translated) = java::translated(text).filter(|translated| is_valid_ecma_regex(translated)) {
-        return translated;
-    }
-    let strict = strict(text);
-    // The library accepts `\<` and `\>`, but takes them for the borders of a word.
-    if strict == text || text.contains(r"\<") || text.contains(r"\>") {
-        return strict;
-    }
-    // A pattern in the engine's own syntax keeps its meaning.
-    let keep = parse(text).is_ok_and(|meaning| is_valid_ecma_regex(text) || parse(&strict) != Ok(meaning));
-    if keep { text.to_owned() } else { strict }
+    // A pattern in the engine's own syntax keeps its meaning. The exceptions are `\<` and `\>`, which the engine
+    // takes for the borders of a word.
+    let meaning = || parse(text).ok().filter(|_| !text.contains(r"\<") && !text.contains(r"\>"));
+    let differs = |strict: &str| meaning().is_some_and(|meaning| parse(strict) != Ok(meaning));
+    let translated = java::translated(text)
+        .filter(|translated| is_valid_ecma_regex(translated) && !differs(&strict(text, Dialect::Java)));
+    translated.unwrap_or_else(|| {
+        let strict = strict(text, Dialect::JavaScript);
+        let keep = strict == text || differs(&strict) || is_valid_ecma_regex(text) && meaning().is_some();
+        if keep { text.to_owned() } else { strict }
+    })
 }
 
 /// Repairs all patterns of a schema, and returns them.

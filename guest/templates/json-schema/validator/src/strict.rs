@@ -1,16 +1,25 @@
 //! Rewrites what Java, and JavaScript without the flag `u`, tolerate in a pattern into the strict syntax of ECMA-262.
 
+/// The languages disagree about a `]` at the beginning of a class.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Dialect {
+    /// The bracket ends the class.
+    JavaScript,
+    /// The bracket is an ordinary character, as it is for the engine.
+    Java,
+}
+
 /// Returns a pattern with the same meaning, without needless escapes, and with those that are missing.
-pub(crate) fn strict(pattern: &str) -> String {
-    pieces(pattern).collect()
+pub(crate) fn strict(pattern: &str, dialect: Dialect) -> String {
+    pieces(pattern, dialect).collect()
 }
 
 /// Returns the classes, counts, escapes and other characters of a pattern, each in the strict syntax.
-pub(crate) fn pieces(mut rest: &str) -> impl Iterator<Item = String> {
+pub(crate) fn pieces(mut rest: &str, dialect: Dialect) -> impl Iterator<Item = String> {
     std::iter::from_fn(move || {
         let mut piece = String::new();
         if rest.chars().next()? == '[' {
-            class(&mut rest, &mut piece);
+            class(&mut rest, dialect, &mut piece);
         } else if let Some(len) = quantifier(rest) {
             piece.push_str(take(&mut rest, len));
         } else {
@@ -28,14 +37,18 @@ fn quantifier(text: &str) -> Option<usize> {
     (after.len() < inner.len() && after.starts_with('}')).then(|| text.len() - after.len() + 1)
 }
 
-fn class(rest: &mut &str, out: &mut String) {
-    const SPECIAL: &str = "-[";
-    if rest.starts_with("[^]") {
-        take(rest, 3);
+fn class(rest: &mut &str, dialect: Dialect, out: &mut String) {
+    const SPECIAL: &str = "-[]";
+    let opening = take(rest, if rest.starts_with("[^") { 2 } else { 1 });
+    // Patterns that mix both languages have `[^]` for any character, but no use for the empty class `[]`.
+    let mut has_bracket = dialect == Dialect::Java
+        && rest.strip_prefix(']').is_some_and(|after| opening == "[" || next_bracket_closes(after));
+    if opening == "[^" && rest.starts_with(']') && !has_bracket {
+        take(rest, 1);
         return out.push_str(r"[\s\S]");
     }
-    out.push_str(take(rest, if rest.starts_with("[^") { 2 } else { 1 }));
-    while !rest.is_empty() && !rest.starts_with(']') {
+    out.push_str(opening);
+    while std::mem::take(&mut has_bracket) || !rest.is_empty() && !rest.starts_with(']') {
         let from = atom(rest, SPECIAL);
         out.push_str(&from);
         if let Some(after) = rest.strip_prefix('-').filter(|after| !after.starts_with(']')) {
@@ -46,6 +59,17 @@ fn class(rest: &mut &str, out: &mut String) {
         }
     }
     out.push_str(take(rest, 1));
+}
+
+/// Returns true if the first square bracket without a backslash is a closing one.
+fn next_bracket_closes(text: &str) -> bool {
+    let mut chars = text.chars();
+    loop {
+        match chars.find(|char| r"\[]".contains(*char)) {
+            Some('\\') => chars.next(),
+            other => return other == Some(']'),
+        };
+    }
 }
 
 fn is_set(atom: &str) -> bool {
