@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use verbatim_batch::{Frame, Header, crc_matches, frames};
+use verbatim_batch::{Header, crc_matches, frames};
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -60,7 +60,9 @@ pub(super) async fn examine(
         response
             .examined
             .insert(index, Examined { origin: if is_same { Origin::Same } else { Origin::Unsure }, next });
-        pending.extend(missing.map(|batch| (index, batch, again(ask, &batch))));
+        pending.extend(
+            missing.filter(|_| !ask.witness.is_damaged).map(|batch| (index, batch, again(ask, &batch))),
+        );
     }
     fetch_witnesses(connection, pending, response, terms).await
 }
@@ -119,8 +121,10 @@ async fn fetch_witnesses(
             let (index, batch, _) = one;
             let origin = match found {
                 PartitionResult::Data { whole, .. } => {
-                    let first = frames(&whole.batches).next().and_then(intact_header);
-                    first.map_or(Origin::Unsure, |first| origin(&batch, &first))
+                    let first = frames(&whole.batches).next().filter(|frame| crc_matches(frame.bytes()));
+                    first
+                        .and_then(|frame| frame.header())
+                        .map_or(Origin::Unsure, |first| origin(&batch, &first))
                 }
                 // Only the first partition gets a batch that exceeds the limits.
                 PartitionResult::Nothing { .. } | PartitionResult::Unusable(_) if position > 0 => {
@@ -139,11 +143,6 @@ async fn fetch_witnesses(
         }
     }
     Ok(())
-}
-
-/// Returns the header of a batch, unless the batch is damaged and would look like another one.
-fn intact_header(frame: Frame<'_>) -> Option<Header> {
-    frame.header().filter(|_| crc_matches(frame.bytes()))
 }
 
 /// Compares a witness with the batch that the leader now returns for its last offset.
@@ -180,7 +179,9 @@ impl Witness {
             _ => return None,
         };
         let state = Some((leader.epoch, leader.log_start));
-        (last.is_some() || state != self.state)
-            .then(|| Self { batch: last.and_then(intact_header).or(self.batch), state })
+        match last {
+            Some(last) => Some(Self { batch: last.header(), is_damaged: !crc_matches(last.bytes()), state }),
+            None => (state != self.state).then_some(Self { state, ..self }),
+        }
     }
 }

@@ -7,6 +7,8 @@ use verbatim_batch::Header;
 pub(super) struct Witness {
     /// The last batch that was received, unless the topic id has confirmed it.
     pub(super) batch: Option<Header>,
+    /// True if the checksum of that batch was incorrect. Another batch in its place then proves nothing.
+    pub(super) is_damaged: bool,
     /// The leader epoch and the log start offset of the last response that was examined.
     pub(super) state: Option<(i32, i64)>,
 }

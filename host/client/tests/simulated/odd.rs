@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
+use uuid::Uuid;
 use verbatim_client::cluster::ClusterError;
 use verbatim_client::fetch::{FetchPosition, Stop};
 use verbatim_fakes::brokers::{Brokers, Seen, only};
@@ -154,7 +156,7 @@ async fn a_damaged_batch_is_no_sign_of_another_topic() {
     const TIMESTAMP_AT: usize = 30;
     // The responses have the first batches, the new one, and the last of the first ones for comparison.
     for damaged in 1..=3 {
-        let log = Log { topic_id: uuid::Uuid::nil(), ..Log::new(1).filled(10, 100) };
+        let log = Log { topic_id: Uuid::nil(), ..Log::new(1).filled(10, 100) };
         let brokers = Brokers::start(1, vec![log]).await;
         brokers.state().fetch_version_max = 11;
         let mut count = 0;
@@ -170,6 +172,23 @@ async fn a_damaged_batch_is_no_sign_of_another_topic() {
         assert!([first, read_to(&mut followed, 11).await].concat() == brokers.log(0).bytes_from(0));
         assert_eq!(seen.load(Ordering::SeqCst), damaged);
     }
+}
+
+#[tokio::test]
+async fn a_last_batch_that_stays_damaged_is_reported_without_topic_ids() {
+    let log = Log { topic_id: Uuid::nil(), ..Log::new(1).filled(1, 100) };
+    let brokers = Brokers::start(1, vec![log]).await;
+    brokers.state().fetch_version_max = 11;
+    bend_data(&brokers, usize::MAX, |response| damage_last_batch(response, 80));
+    let mut followed = fetcher(&brokers).follow_since(partition(0), Uuid::nil(), place(0), 0, Instant::now());
+    // New connections and the first witness each require a comparison.
+    for _ in 0..10 {
+        match stop(&mut followed).await {
+            Stop::Interrupted => followed.resume_since(place(0), 0, Instant::now()),
+            other => return assert!(matches!(other, Stop::Corrupt(0)), "{other:?}"),
+        }
+    }
+    panic!("the reader is interrupted again and again");
 }
 
 #[tokio::test]
