@@ -118,7 +118,7 @@
 //! A module can neither stop the host nor exhaust its memory. **Time:** a call may use 2 ms of its thread's
 //! processor time, plus 4 ms for each 32 KiB passed to the module and 200 ns for each record in them. This
 //! includes the start of an instance ([`Failure::Deadline`]), but not the time in which the host decompresses and
-//! compresses records. Rules and unoptimized builds get more ([`Budgets`]). Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
+//! compresses records, nor a few stalls of the machine. Rules and unoptimized builds get more ([`Budgets`]). Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
 //! [`Limits`] restrict memory, tables and the data returned by one call. **Logging:** a module may write
 //! [`MAX_TRACE_LINES`] lines of [`MAX_TRACE_LEN`] bytes at once, and ten lines a second. If a module fails,
 //! only its own store is discarded. The partition is returned unchanged, and the next call gets a new

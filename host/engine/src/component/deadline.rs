@@ -36,9 +36,9 @@ const CEILING_RECORDS: u32 = 10_000;
 /// The minimum length of a record: its length and six fields of one byte each.
 const MIN_RECORD_LEN: u64 = 7;
 
-/// The processor time that a call may still use once it is over its budget. A single stall, such as a page fault of a virtual
-/// machine, is charged to the thread, and must not fail a call that is about to end.
-const GRACE: Duration = Duration::from_millis(1);
+/// The number of intervals between ticks that a call is not charged for: its longest ones. When a hypervisor stalls the
+/// processor, which can last 100 ms, the thread's clock runs on. Without stalls, each interval gains a module one millisecond.
+const STALLS: usize = 3;
 
 /// The lowest ceiling, which is the budget of a call with the largest input.
 const MIN_CEILING: Duration = Duration::from_secs(2);
@@ -104,9 +104,27 @@ pub(super) struct Deadline {
     records: u64,
     /// Both clocks at the first tick, which comes within a millisecond of the start of the call.
     begun: Option<(Duration, Instant)>,
-    /// The processor time that the call had used when it was first over its budget.
-    overdue: Option<Duration>,
+    meter: Meter,
     missed: Option<Duration>,
+}
+
+/// Separates the time that a call is charged for from possible stalls.
+#[derive(Debug, Default)]
+struct Meter {
+    /// The processor time at the last tick.
+    used: Duration,
+    longest_intervals: [Duration; STALLS],
+}
+
+impl Meter {
+    /// Takes the processor time that the call has used until this tick, and returns the part that counts.
+    fn charge(&mut self, used: Duration) -> Duration {
+        let interval = used.saturating_sub(std::mem::replace(&mut self.used, used));
+        if let Some(shortest) = self.longest_intervals.iter_mut().min() {
+            *shortest = interval.max(*shortest);
+        }
+        self.longest_intervals.into_iter().fold(used, Duration::saturating_sub)
+    }
 }
 
 /// Both clocks at the start of work that is not charged to the module.
@@ -150,7 +168,7 @@ impl Deadline {
         let bytes = self.handed_over.saturating_add(more.records).saturating_add(more.settings);
         let budget = self.allowance.budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
         let used = processor.saturating_sub(processor_begun);
-        let within = (used <= budget || used.saturating_sub(*self.overdue.get_or_insert(used)) < GRACE)
+        let within = self.meter.charge(used) <= budget
             && wall.saturating_duration_since(wall_begun) <= self.allowance.wall()
             && crate::fuse::holds(used);
         if !within {
@@ -181,12 +199,48 @@ mod tests {
         HandedOver { records, settings: 0 }
     }
 
-    /// Returns true if a call is ended after its grace, but not before.
-    fn ends(deadline: &mut Deadline, more: HandedOver) -> bool {
-        let has_grace = deadline.tick(more);
-        let until = thread_time() + GRACE;
+    fn spin(millis: u64) {
+        let until = thread_time() + Duration::from_millis(millis);
         while thread_time() < until {}
-        has_grace && !deadline.tick(more)
+    }
+
+    /// Works until the call is ended, and returns the budget that it has missed.
+    fn missed(deadline: &mut Deadline, more: HandedOver) -> Duration {
+        while deadline.tick(more) {}
+        deadline.missed().unwrap()
+    }
+
+    /// Returns true if a call goes on after this step was repeated too often to pass for stalls.
+    fn survives(deadline: &mut Deadline, step: impl Fn(&mut Deadline)) -> bool {
+        deadline.tick(read(0))
+            && (0..=STALLS).all(|_| {
+                step(deadline);
+                deadline.tick(read(0))
+            })
+    }
+
+    /// Returns the milliseconds that are charged after each of these intervals.
+    fn charged<const N: usize>(intervals_ms: [u64; N]) -> [u128; N] {
+        let mut meter = Meter::default();
+        intervals_ms.map(|interval| meter.charge(meter.used + Duration::from_millis(interval)).as_millis())
+    }
+
+    #[test]
+    fn only_the_longest_intervals_are_free() {
+        assert_eq!(charged([1, 1, 1, 1, 1, 1]), [0, 0, 0, 1, 2, 3]);
+        assert_eq!(charged([1, 1, 1, 96, 1, 40, 1, 100, 1]), [0, 0, 0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!(charged([30, 50, 40, 60, 20]), [0, 0, 0, 30, 50], "a module with slow steps is ended");
+    }
+
+    #[test]
+    fn a_call_goes_on_after_a_stall() {
+        let mut deadline = Deadline::default();
+        deadline.begin(12 * PIECE_LEN, 0);
+        for millis in [1, 1, 100, 1, 1, 1, 1, 1] {
+            assert!(deadline.tick(read(0)));
+            spin(millis);
+        }
+        assert_eq!(missed(&mut deadline, read(0)), Duration::from_millis(50));
     }
 
     #[test]
@@ -209,13 +263,7 @@ mod tests {
 
     #[test]
     fn the_budget_grows_as_records_are_passed_to_the_module() {
-        let missed = |records, bytes| {
-            let begun = Some((Duration::ZERO, Instant::now()));
-            let mut deadline = Deadline { begun, records, ..Deadline::default() };
-            while thread_time() < Duration::from_millis(10) {}
-            assert!(ends(&mut deadline, read(bytes)));
-            deadline.missed().unwrap()
-        };
+        let missed = |records, bytes| missed(&mut Deadline { records, ..Deadline::default() }, read(bytes));
         assert_eq!(missed(1000, 0), BASE);
         assert_eq!(missed(1000, 700), BASE + Duration::from_micros(20), "of 100 records at the most");
         assert_eq!(missed(1000, 30_000), BASE + Duration::from_micros(200));
@@ -235,31 +283,23 @@ mod tests {
     #[test]
     fn processor_time_counts_and_waiting_does_not() {
         let mut deadline = Deadline::default();
-        deadline.begin(0, 0);
-        assert!(deadline.tick(read(0)));
-        std::thread::sleep(Duration::from_millis(20));
-        assert!(deadline.tick(read(0)), "waiting uses no processor time");
-
-        let until = thread_time() + Duration::from_millis(3);
-        while thread_time() < until {}
-        assert!(ends(&mut deadline, read(0)));
+        assert!(survives(&mut deadline, |_| std::thread::sleep(Duration::from_millis(5))));
+        assert!(!survives(&mut deadline, |_| spin(5)));
         assert_eq!(deadline.missed(), Some(BASE));
         assert!(deadline.tick(read(64 << 20)), "what was handed over meanwhile counts");
         deadline.begin(0, 0);
         assert_eq!(deadline.missed(), None);
+    }
 
-        assert!(deadline.tick(read(0)));
-        let pause = Pause::begin();
-        let until = thread_time() + Duration::from_millis(5);
-        while thread_time() < until {}
-        deadline.end(pause);
-        assert!(deadline.tick(read(0)), "a pause does not count");
-        let pause = Pause::begin();
-        let until = thread_time() + Duration::from_millis(5);
-        while thread_time() < until {}
-        deadline.paused = MAX_PAUSED;
-        deadline.end(pause);
-        assert!(ends(&mut deadline, read(0)), "there were enough of them");
+    #[test]
+    fn pauses_do_not_count_up_to_their_limit() {
+        let pause = |deadline: &mut Deadline| {
+            let pause = Pause::begin();
+            spin(5);
+            deadline.end(pause);
+        };
+        assert!(survives(&mut Deadline::default(), pause));
+        assert!(!survives(&mut Deadline { paused: MAX_PAUSED, ..Deadline::default() }, pause));
     }
 
     #[test]
