@@ -204,9 +204,9 @@ mod tests {
         while thread_time() < until {}
     }
 
-    /// Works until the call is ended, and returns the budget that it has missed.
+    /// Returns the budget that the call misses within 100 ms of work, long before the limit of elapsed time.
     fn missed(deadline: &mut Deadline, more: HandedOver) -> Duration {
-        while deadline.tick(more) {}
+        (0..100).take_while(|_| deadline.tick(more)).for_each(|_| spin(1));
         deadline.missed().unwrap()
     }
 
