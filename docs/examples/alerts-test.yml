@@ -9,6 +9,7 @@ tests:
     input_series:
       - { series: 'up{job="verbatim", instance="a"}', values: 1x30 }
       - { series: 'verbatim_problems{instance="a"}', values: 0 1 1 1 0x27 }
+      - { series: 'verbatim_rule_problems{instance="a", records="held"}', values: 0x10 1 0x19 }
       - { series: 'verbatim_partitions_offline{instance="a"}', values: 0x30 }
       - { series: 'verbatim_partitions_under_replicated{instance="a"}', values: 0 3x5 0x24 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="caught-up"}', values: 4x30 }
@@ -44,6 +45,8 @@ tests:
     input_series:
       - { series: 'up{job="verbatim", instance="a"}', values: 0x30 }
       - { series: 'verbatim_problems{instance="a"}', values: 1x30 }
+      - { series: 'verbatim_rule_problems{instance="a", records="held"}', values: 0x19 1x10 }
+      - { series: 'verbatim_rule_problems{instance="a", records="stored"}', values: 0x19 1x10 }
       - { series: 'verbatim_partitions_offline{instance="a"}', values: 2x30 }
       - { series: 'verbatim_partitions_under_replicated{instance="a"}', values: 2x30 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="diverged"}', values: 3x30 }
@@ -84,7 +87,9 @@ tests:
           - { labels: '{alertname="PartitionOffline"}', value: 1 }
           - { labels: '{alertname="PartitionUnderReplicated"}', value: 1 }
           - { labels: '{alertname="ProblemsReported"}', value: 1 }
+          - { labels: '{alertname="RecordsHeldBack"}', value: 1 }
           - { labels: '{alertname="RuleRefuses"}', value: 1 }
+          - { labels: '{alertname="RuleReportsProblem"}', value: 1 }
           - { labels: '{alertname="SwitchFellBack"}', value: 1 }
           - { labels: '{alertname="SwitchHangs"}', value: 1 }
           - { labels: '{alertname="UserLacksLogin"}', value: 1 }

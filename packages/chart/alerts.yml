@@ -38,6 +38,21 @@ groups:
           summary: "the status page of {{ $labels.instance }} has reported problems for five minutes: {{ $value }}"
           remedy: The status page lists them with their remedies.
 
+      # Java's producers give a record up after two minutes, so this alert does not wait.
+      - alert: RecordsHeldBack
+        expr: verbatim_rule_problems{records="held"} > 0 or verbatim_gateway_missing_modules > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} holds valid records back, which producers lose after delivery.timeout.ms"
+          remedy: Its status page names the topic, and the command or the repair that lets the records pass.
+
+      - alert: RuleReportsProblem
+        expr: verbatim_rule_problems{records="stored"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "a rule of {{ $labels.instance }} may store records unchecked, readable, or with too much masked"
+          remedy: Its status page names the topic and the remedy.
+
       - alert: PartitionOffline
         expr: verbatim_partitions_offline > 0
         for: 1m
@@ -80,7 +95,9 @@ groups:
           remedy: Check the rate limit of the mirror and the network.
 
       - alert: ModuleFails
-        expr: sum by (instance, kind) (rate(verbatim_module_failures_total[5m])) > 0
+        expr: >-
+          sum by (instance, kind) (rate(verbatim_module_failures_total[5m])) > 0
+          or sum by (instance, kind) (rate(verbatim_generation_failures_total[5m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "a module of {{ $labels.instance }} fails: {{ $labels.kind }}"

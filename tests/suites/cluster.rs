@@ -49,6 +49,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host, free_address};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::{BesideLog as _, programs, run, segments, tools};
 
 /// The time limit for each step.
@@ -150,6 +151,7 @@ impl Trial {
     }
 
     fn metrics_show_a_stopped_replica(&mut self) -> anyhow::Result<()> {
+        let prometheus = Prometheus::watch(&[self.host.metrics_address()?])?;
         for (is_stopped, count) in [(true, self.captures.len()), (false, 0)] {
             self.kafka.freeze(3, is_stopped)?;
             let expected = format!("verbatim_partitions_under_replicated {count}\n");
@@ -157,6 +159,9 @@ impl Trial {
                 let text = crate::metrics::get(self.host.metrics_address()?, "/metrics")?;
                 Ok(text.contains(&expected).then_some(()))
             })?;
+            if is_stopped {
+                prometheus.fires("PartitionUnderReplicated")?;
+            }
         }
         Ok(())
     }

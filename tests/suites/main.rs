@@ -44,6 +44,7 @@ mod kerberos;
 mod limits;
 mod live;
 mod long_tests;
+mod masks;
 mod membership;
 mod metrics;
 mod migrate;

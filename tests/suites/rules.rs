@@ -73,7 +73,10 @@ fn of_producers(client: &Client) -> anyhow::Result<()> {
     *damaged.last_mut().context("no bytes")? ^= 1;
     ensure!(produce(&damaged)?.error_code == CORRUPT_MESSAGE, "a damaged batch");
     let failed = write(client, "normal", &["b", "boom"])?;
-    ensure!(failed.error_code == INVALID_RECORD && failed.error_message.contains("boom"), "{failed:?}");
+    ensure!(
+        failed.error_code == INVALID_RECORD && failed.error_message.contains("rule.rs:15: *`"),
+        "{failed:?}"
+    );
     ensure!(matches!(failed.record_errors[..], [(1, _)]), "{failed:?}");
     ensure!(write(client, "normal", &["c"])?.error_code == 0, "after a failure");
     let expected =

@@ -54,8 +54,8 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
         })
         .and_then(|()| {
             ensure!(
-                gateway.get("/status.json")?.1.contains("module schema-registry on topic gateway-avro"),
-                "the renamed field is no problem"
+                gateway.log().contains("a problem has begun topic=\"gateway-avro\""),
+                "the renamed field was no problem"
             );
             Ok(())
         })

@@ -4,6 +4,7 @@
 
 #![expect(clippy::indexing_slicing, reason = "indexing a missing JSON field returns null")]
 
+mod alerts;
 mod prometheus;
 
 use super::metrics::get;

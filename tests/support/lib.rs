@@ -19,6 +19,7 @@ pub mod load;
 pub mod migration;
 pub mod parts;
 pub mod programs;
+pub mod prometheus;
 pub mod proxy;
 pub mod registry;
 pub mod relay;

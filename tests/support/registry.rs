@@ -1,5 +1,8 @@
 //! Apicurio Registry on a loopback port, with its schemas in memory.
 
+mod imitation;
+
+pub use self::imitation::Imitation;
 use crate::host::free_address;
 use crate::run::{self, Killed};
 use crate::tools::{self, Tool};
@@ -59,6 +62,29 @@ impl Registry {
             run::run(curl.arg(format!("{}/subjects/{subject}/versions", self.url)), b"")?.success()?;
         let id = serde_json::from_str::<Value>(&response)?.get("id").and_then(Value::as_u64);
         Ok(id.context(response)?.try_into()?)
+    }
+
+    /// Registers a JSON Schema with Apicurio's own API. Returns the address of that, and the global id.
+    ///
+    /// # Errors
+    /// Fails if the registry refuses it.
+    pub fn register_natively(&self, schema: &str) -> anyhow::Result<(String, u64)> {
+        let url = self.url.replace("ccompat/v6", "registry/v2");
+        let mut curl = Command::new("curl");
+        curl.args([
+            "-s",
+            "--noproxy",
+            "*",
+            "-H",
+            "Content-Type: application/json",
+            "-H",
+            "X-Registry-ArtifactType: JSON",
+        ]);
+        let response =
+            run::run(curl.args(["-d", schema]).arg(format!("{url}/groups/default/artifacts")), b"")?
+                .success()?;
+        let id = serde_json::from_str::<Value>(&response)?.get("globalId").and_then(Value::as_u64);
+        Ok((url, id.context(response)?))
     }
 
     /// Sends a signal to it, for example to freeze it.

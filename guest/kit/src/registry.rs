@@ -129,7 +129,7 @@ pub fn id_of_guid(guid: u128) -> Result<u32, Missing> {
 }
 
 /// Returns the ids of the subject's versions before the one with this id, the latest first.
-/// With the id 0, it returns all versions.
+/// With the id 0, it returns all versions. Ids from 2^31 on stand for those that only the host still has.
 ///
 /// # Errors
 /// Fails as [`get`] does.

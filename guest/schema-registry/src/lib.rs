@@ -5,21 +5,26 @@ mod avro;
 mod cache;
 mod failure;
 mod frame;
+mod history;
 mod json;
 mod mask;
 mod masker;
 mod outline;
 mod part;
 mod protobuf;
+mod reports;
 mod schema;
 mod strategy;
 mod tokens;
 mod wire;
 
+use verbatim_kit::registry::{self, Severity};
 use verbatim_kit::rule::{Keys, Record, Verdict};
 
-use crate::mask::keys::{Masks, PREFIX};
-use crate::part::{KEY, Part, VALUE};
+use crate::frame::Frame;
+use crate::mask::keys::{Masks, OPTIONAL, PREFIX, READABLE, is_for_masks};
+use crate::part::{KEY, Part, Refusal, VALUE};
+use crate::reports::Reader;
 use crate::schema::Checks;
 use crate::strategy::Strategy;
 
@@ -33,6 +38,7 @@ pub struct Config {
     /// The bytes after the data of a key, where Kafka Streams puts a window.
     key_suffix: usize,
     value: Part,
+    drops_invalid: bool,
 }
 
 /// Reads the keys of a topic. The host calls it before each request.
@@ -50,19 +56,31 @@ pub fn configure(mut keys: Keys) -> Result<Config, String> {
         data: is_default("check", "record", "id")?,
         formats: !is_default("json.format", "ignore", "check")?,
     };
+    let refuses_unusable = !is_default("unusable", "accept", "refuse")?;
+    let drops_invalid = !is_default("invalid", "refuse", "drop")?;
     let key_suffix = keys.remove(KEY_SUFFIX).map_or(Ok(0), |value| {
         value.parse().map_err(|_| format!("`{KEY_SUFFIX}` must be a number of bytes, not `{value}`"))
     })?;
-    if let Some(key) = keys.keys().find(|key| !key.starts_with(PREFIX)) {
+    // Only `verify` sets this key.
+    let reader = match keys.remove("verification").as_deref() {
+        None => Reader::Operator,
+        Some("ended") => Reader::Conclusion,
+        Some(_) => Reader::Verification,
+    };
+    if let Some(key) = keys.keys().find(|key| !is_for_masks(key)) {
         return Err(format!(
             "unknown key `{key}`: this rule has the keys `registry`, `{VALUE_STRATEGY}`, `{KEY_STRATEGY}`, `{KEY_SUFFIX}`, \
-             `check`, `json.format` and `{PREFIX}PATH`"
+             `check`, `json.format`, `unusable`, `invalid`, `{READABLE}`, `{PREFIX}PATH` and `{OPTIONAL}PATH`"
         ));
     }
+    let mut value =
+        Part::new(VALUE, value.unwrap_or(Strategy::Topic), checks, refuses_unusable, Masks::of(keys)?);
+    value.reader = reader;
     Ok(Config {
-        key: key.map(|strategy| Part::new(KEY, strategy, checks, None)),
+        key: key.map(|strategy| Part::new(KEY, strategy, checks, refuses_unusable, None)),
         key_suffix,
-        value: Part::new(VALUE, value.unwrap_or(Strategy::Topic), checks, Masks::of(keys)?),
+        value,
+        drops_invalid,
     })
 }
 
@@ -74,11 +92,21 @@ pub fn judge(config: &Config, mut record: Record) -> Verdict {
             record.value = masked;
             Verdict::Change(record)
         }
-        Err(message) => Verdict::Refuse(message),
+        Err(Refusal { is_invalid: true, .. }) if config.drops_invalid => {
+            let is_probe = record.value.as_deref().and_then(Frame::prefixed).is_some_and(Frame::is_probe);
+            if !is_probe && config.value.reader == Reader::Operator {
+                registry::report(
+                    Severity::Problem,
+                    "invalid records have been left out, as the key `invalid` allows",
+                );
+            }
+            Verdict::Drop
+        }
+        Err(Refusal { message, .. }) => Verdict::Refuse(message),
     }
 }
 
-fn check(config: &Config, record: &Record) -> Result<Option<Vec<u8>>, String> {
+fn check(config: &Config, record: &Record) -> Result<Option<Vec<u8>>, Refusal> {
     if let (Some(part), Some(key)) = (&config.key, &record.key) {
         part.check(key.get(..key.len().saturating_sub(config.key_suffix)).unwrap_or_default(), record)?;
     }

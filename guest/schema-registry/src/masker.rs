@@ -1,23 +1,23 @@
 //! Applies a topic's masks to the records of one version of a subject, or says why that is not safe.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use verbatim_kit::registry::{self, Missing};
+use verbatim_kit::registry;
 
 use crate::cache::Cache;
 use crate::failure::Failure;
-use crate::mask::evolution::{self, Changes, Suspicion};
-use crate::mask::keys::{Mask, Masks, Replacement, Set};
+use crate::history::{self, History};
+use crate::mask::keys::{Effect, Masks};
 use crate::mask::output::is_too_long;
-use crate::mask::shape::Shape;
+use crate::mask::selector::Selector;
+use crate::mask::{advice, spots, suspects};
 use crate::outline::{AnyPlan, Outline};
 use crate::schema::{Checks, Schema};
 use crate::wire::{MAX_BYTES, Root};
 
-/// The number of new fields that a report names.
-const MAX_LISTED: usize = 8;
-/// The id that comes after all versions of a subject.
-const ALL: u32 = 0;
+/// The number of fields that the operator is asked about at once.
+const MAX_QUESTIONS: usize = 24;
 
 thread_local! {
     static MASKERS: Cache<(Version, u64, Checks), Masker> = const { Cache::new(24 << 20) };
@@ -32,45 +32,40 @@ pub(crate) struct Version {
     pub(crate) subject: String,
 }
 
+/// Each text is a sentence about the schema, without its subject.
+#[derive(Default)]
 pub(crate) struct Masker {
-    masks: Arc<Masks>,
     checks: Checks,
     /// It is missing if there are obstacles.
     plan: Option<AnyPlan>,
-    /// The ids of the earlier versions, if it depends on them.
-    earlier: Option<Vec<u32>>,
     /// The ids of all versions, if it depends on them.
-    all: Option<Vec<u32>>,
-    /// The active masks whose fields no version has. The field may have been renamed, and its versions deleted.
-    pub(crate) orphaned: Set,
-    /// The active masks whose fields the schema lacks.
-    pub(crate) unmatched: Set,
-    /// The reasons why no record is stored, as sentences about the schema without their subject.
+    compared: Option<Vec<u32>>,
+    /// The reasons why no record is stored.
     pub(crate) obstacles: Vec<String>,
+    /// The questions about fields that are masked until the operator answers.
+    pub(crate) questions: Vec<String>,
+    /// What a deployment warns of. The readable uses of masked fields also fail a verification.
+    pub(crate) remarks: Vec<String>,
+    pub(crate) readable_uses: Vec<String>,
+    /// The masks and readable fields that this version lacks, and the masks that all versions lack.
+    pub(crate) unmatched: Vec<usize>,
+    pub(crate) orphaned: Vec<usize>,
+    pub(crate) masked_names: BTreeSet<String>,
+    /// True for a Protobuf message that is mainly a part of another.
+    pub(crate) is_part: bool,
 }
 
 impl Masker {
-    pub(crate) fn cached(version: Version, masks: &Arc<Masks>, checks: Checks) -> Result<Arc<Self>, Failure> {
+    pub(crate) fn cached(version: Version, masks: &Masks, checks: Checks) -> Result<Arc<Self>, Failure> {
         let key = (version, masks.serial, checks);
         if let Some(known) = MASKERS.with(|cache| cache.get(&key))
-            && (known.earlier.is_none() || known.earlier == Some(key.0.before(key.0.id)?))
-            && (known.all.is_none() || known.all == Some(key.0.before(ALL)?))
+            && (known.compared.is_none() || known.compared == Some(history::ids(key.0.id, &key.0.subject)?))
         {
             return Ok(known);
         }
-        let masks = Arc::clone(masks);
-        let mut masker = Self {
-            masks,
-            checks,
-            plan: None,
-            earlier: None,
-            all: None,
-            orphaned: 0,
-            unmatched: 0,
-            obstacles: Vec::new(),
-        };
+        let mut masker = Self { checks, ..Self::default() };
         // An answer of the host can change, so it is not cached.
-        let weight = masker.prepare(&key.0)?.unwrap_or_else(|flaw| {
+        let weight = masker.prepare(&key.0, masks)?.unwrap_or_else(|flaw| {
             masker.obstacles.push(format!("cannot be masked: {flaw}"));
             0
         });
@@ -78,74 +73,89 @@ impl Masker {
     }
 
     /// Makes the plan, and returns its weight or the flaw of a schema.
-    fn prepare(&mut self, version: &Version) -> Result<Result<usize, String>, Failure> {
+    fn prepare(&mut self, version: &Version, masks: &Masks) -> Result<Result<usize, String>, Failure> {
         let outline = Outline::new(&registry::get(version.id)?).map_err(Failure::Unusable)?;
-        let masks = &self.masks;
-        let doubtful = masks.filter(masks.active, |mask| !outline.shape.always_has(version.node, &mask.path));
-        self.earlier = (doubtful != 0).then(|| version.before(version.id)).transpose()?;
-        let changes = self.changes(&outline.shape, version.node, doubtful)?;
-        let weight = changes.and_then(|changes| {
-            let (plan, summary) = outline.plan(version.node, masks, changes.retired, self.checks.formats)?;
-            self.unmatched = masks.active & !summary.matched;
-            self.orphaned = self.unmatched & !changes.affected;
-            self.obstacles.extend(masks.each(summary.unfit).map(|(_, mask)| unfit(mask)));
-            self.obstacles.extend(changes.suspicions.iter().take(MAX_LISTED).map(|one| moved(masks, one)));
-            self.plan = self.obstacles.is_empty().then_some(plan);
-            Ok(summary.weight)
-        });
-        if self.orphaned != 0 {
-            self.search_all_versions(version)?;
+        let shape = &outline.shape;
+        let message = shape.name(version.node).filter(|_| !shape.outermost.is_empty());
+        self.is_part = message.is_some() && !shape.outermost.contains(&version.node);
+        let may_have_moved = masks
+            .with(Effect::Masks)
+            .filter(|(_, mask)| !mask.path().is_some_and(|path| shape.always_has(version.node, path)));
+        let doubtful = Vec::from_iter(may_have_moved.map(|(index, _)| index));
+        // Usually, this version alone shows that no other one matters. In Protobuf, a name may have had another number.
+        let is_settled = doubtful.is_empty()
+            && message.is_none()
+            && History::of(&[version.id], message, masks)?
+                .is_ok_and(|alone| !suspects::has_readable_use(&alone.lineage, masks));
+        self.compared = (!is_settled).then(|| history::ids(version.id, &version.subject)).transpose()?;
+        let ids = self.compared.clone().unwrap_or_else(|| vec![version.id]);
+        let index = ids.iter().rposition(|id| *id == version.id).unwrap_or_default();
+        let history = match History::of(&ids, message, masks)? {
+            Ok(history) => history,
+            Err(flaw) => return Ok(Err(flaw)),
+        };
+        let number = history.number(index);
+        self.find_matches(&history, number, masks);
+        // A later version matters only if this one may have the field under another name.
+        let earlier = ids.get(..index).unwrap_or_default();
+        let needed = if self.orphaned.is_empty() { earlier } else { &ids };
+        if let Some((id, flaw)) = history.unreadable(needed).filter(|_| !doubtful.is_empty()) {
+            let when = if earlier.contains(&id) { "earlier" } else { "later" };
+            return Err(Failure::Blocked(vec![format!(
+                "cannot be masked: its {when} version with id {id} may have had {}, and cannot be read ({flaw}): \
+                 mask only paths that this version has, without `$..`, or delete that version permanently",
+                masks.names(&doubtful)
+            )]));
         }
-        Ok(weight)
+        Ok(self.plan(&outline, version.node, &history, number, masks))
     }
 
-    /// Excuses the masks of fields that only newer producers, or other types of record, have.
-    fn search_all_versions(&mut self, version: &Version) -> Result<(), Failure> {
-        let all = self.all.insert(version.before(ALL)?);
-        fetch(all)?;
-        let mut outlines = all.iter().filter_map(|id| Outline::new(&registry::get(*id).ok()?).ok());
-        while self.orphaned != 0
-            && let Some(outline) = outlines.next()
+    fn find_matches(&mut self, history: &History, number: usize, masks: &Masks) {
+        let here = history.lineage.matched_in(number);
+        let anywhere = history.lineage.matched();
+        for (index, mask) in
+            masks.all().filter(|(_, mask)| mask.effect != Effect::Releases && !mask.is_optional)
         {
-            self.orphaned &= !outline.matched(&self.masks);
+            self.unmatched.extend((!here.contains(&index)).then_some(index));
+            self.orphaned
+                .extend((mask.effect == Effect::Masks && !anywhere.contains(&index)).then_some(index));
         }
-        Ok(())
     }
 
-    /// Compares the fields of each of these masks with the latest version in which it had more.
-    fn changes(&self, shape: &Shape, root: usize, doubtful: Set) -> Result<Result<Changes, String>, Failure> {
-        let earlier = self.earlier.as_deref().unwrap_or_default();
-        fetch(earlier)?;
-        let mut all = Changes::default();
-        for &id in earlier {
-            let wanted = doubtful & !all.affected;
-            if wanted == 0 {
-                break;
-            }
-            let unread = |flaw: &str| {
-                let paths = self.masks.listed(wanted);
-                format!(
-                    "its earlier version with id {id} may have had {paths}, and cannot be read ({flaw}): \
-                         mask only paths that this version has, without `$..`, or delete that version permanently"
-                )
-            };
-            let source = match registry::get(id) {
-                Err(Missing::Unknown) => continue,
-                Err(Missing::Unusable(reason)) => return Err(Failure::Unusable(unread(&reason))),
-                other => other?,
-            };
-            match Outline::new(&source)
-                .and_then(|old| evolution::compare(&old.shape, shape, root, &self.masks, wanted))
-            {
-                Ok(changes) => {
-                    all.affected |= changes.affected;
-                    all.suspicions.extend(changes.suspicions);
-                    all.retired.extend(changes.retired);
-                }
-                Err(flaw) => return Ok(Err(unread(&flaw))),
-            }
+    fn plan(
+        &mut self,
+        outline: &Outline,
+        root: usize,
+        history: &History,
+        number: usize,
+        masks: &Masks,
+    ) -> Result<usize, String> {
+        let lineage = &history.lineage;
+        let suspects = suspects::find(lineage, number, masks);
+        let selector = Selector::new(masks, lineage, &outline.shape, number, &suspects);
+        let (plan, summary) = outline.plan(root, &selector, self.checks.formats)?;
+        let spots = spots::spots(&outline.shape, root, &selector);
+        let ask = |is_replacement: bool| {
+            let own = suspects.iter().filter(|suspect| suspect.is_replacement == is_replacement);
+            Vec::from_iter(
+                own.take(MAX_QUESTIONS).map(|suspect| advice::question(suspect, &spots, lineage, masks)),
+            )
+        };
+        self.obstacles = ask(true);
+        self.questions = ask(false);
+        if self.obstacles.is_empty() {
+            self.obstacles.extend(summary.unfit.iter().map(|path| advice::unfit(path)));
         }
-        Ok(Ok(all))
+        self.remarks = advice::unknown_annotations(&spots, &outline.shape, &selector);
+        self.remarks.extend(advice::partly_tagged(&spots, &outline.shape, masks));
+        self.remarks.extend(summary.lacking.iter().map(|path| advice::lacking(path)));
+        self.remarks.truncate(MAX_QUESTIONS);
+        self.readable_uses = advice::other_records(&spots, &outline.shape, lineage);
+        self.readable_uses.extend(advice::other_uses(&spots, lineage));
+        self.readable_uses.truncate(MAX_QUESTIONS);
+        self.masked_names = advice::masked_names(&spots, &outline.shape);
+        self.plan = self.obstacles.is_empty().then_some(plan);
+        Ok(summary.weight + 64 * self.masked_names.len())
     }
 
     /// Validates the data, and returns it masked, after the prefix. `is_certain` is false if it could have another root.
@@ -166,12 +176,12 @@ impl Masker {
             }
             (Schema::Json(json), Some(AnyPlan::Json(plan))) => {
                 let unfit = json.mask(plan, self.checks.data, data, &mut out)?;
-                if unfit != 0 {
-                    let paths = self.masks.listed(unfit);
-                    let path = if unfit.is_power_of_two() { &paths } else { "PATH" };
+                if !unfit.is_empty() {
+                    let path = if let [only] = unfit.as_slice() { only } else { "PATH" };
                     return Err(Failure::Blocked(vec![format!(
-                        "does not allow a record with the replacement for {paths}: choose another with `--mask '{path}=VALUE'`, \
-                         or mask the array or object around the field"
+                        "does not allow a record with the replacement for {}: choose another with `--mask '{path}=VALUE'`, \
+                         or mask the array or object around the field",
+                        unfit.join(", ")
                     )]));
                 }
             }
@@ -187,47 +197,4 @@ impl Masker {
         }
         Ok(out)
     }
-}
-
-impl Version {
-    /// Returns the ids of the versions before that id. The record's own id is known, so no failure is the producer's fault.
-    fn before(&self, id: u32) -> Result<Vec<u32>, Failure> {
-        registry::earlier_versions(id, &self.subject).map_err(|missing| match missing {
-            Missing::Pending => Failure::Pending,
-            other => Failure::Unusable(format!("its earlier versions cannot be listed: {other}")),
-        })
-    }
-}
-
-/// Asks the host all questions at once, so that no version is parsed in vain.
-fn fetch(ids: &[u32]) -> Result<(), Failure> {
-    let pending = ids.iter().filter(|id| registry::fingerprint(**id) == Err(Missing::Pending)).count();
-    if pending == 0 { Ok(()) } else { Err(Failure::Pending) }
-}
-
-fn unfit(Mask { name, replacement, .. }: &Mask) -> String {
-    let which = if *replacement == Replacement::Auto { "any automatic" } else { "the chosen" };
-    format!(
-        "does not allow {which} replacement for {name}: choose a value that fits with `--mask '{name}=VALUE'`"
-    )
-}
-
-fn moved(masks: &Masks, (lost, paths): &Suspicion) -> String {
-    let lost = masks.listed(*lost);
-    let mut listed: Vec<&str> = paths.iter().map(String::as_str).take(MAX_LISTED).collect();
-    listed.extend((paths.len() > MAX_LISTED).then_some("..."));
-    let path = match listed.as_slice() {
-        ["$"] => {
-            return format!(
-                "declares no fields, but an earlier version had {lost}: use a version with fields"
-            );
-        }
-        [only] => only,
-        _ => "PATH",
-    };
-    format!(
-        "has lost the masked field {lost} of an earlier version, and its data could now be in {}: \
-         deploy with `--mask '{path}'`, or with `--unmask '{path}'` if that field may stay readable",
-        listed.join(", ")
-    )
 }

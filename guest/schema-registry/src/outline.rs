@@ -2,8 +2,8 @@
 
 use verbatim_kit::registry::{self, Format};
 
-use crate::mask::keys::{Masks, Set};
-use crate::mask::plan::{Plan, Replace, Retired, Summary};
+use crate::mask::plan::{Plan, Replace, Summary};
+use crate::mask::selector::Selector;
 use crate::mask::shape::Shape;
 use crate::{avro, json, protobuf, schema};
 
@@ -35,31 +35,20 @@ impl Outline {
         Ok(Self { shape, types })
     }
 
-    /// Returns the masks whose fields any type of record has.
-    pub(crate) fn matched(&self, masks: &Masks) -> Set {
-        let plans = self
-            .shape
-            .outermost()
-            .into_iter()
-            .flat_map(|root| self.plan(root, masks, Retired::default(), false));
-        plans.fold(0, |all, (_, summary)| all | summary.matched)
-    }
-
     pub(crate) fn plan(
         &self,
         root: usize,
-        masks: &Masks,
-        retired: Retired,
+        selector: &Selector<'_>,
         formats: bool,
     ) -> Result<(AnyPlan, Summary), String> {
         let binary = |replace: Replace<'_>| {
-            Plan::new(&self.shape, root, masks, retired, replace)
+            Plan::new(&self.shape, root, selector, replace)
                 .map(|(plan, summary)| (AnyPlan::Binary(plan), summary))
         };
         match &self.types {
             Types::Avro(types) => binary(&|node, replacement| types.masked(node, replacement)),
             Types::Protobuf(types) => binary(&|node, replacement| types.masked(node, replacement)),
-            Types::Json(types) => json::Plan::new(&self.shape, types, masks, formats)
+            Types::Json(types) => json::Plan::new(&self.shape, types, selector, formats)
                 .map(|(plan, summary)| (AnyPlan::Json(plan), summary)),
         }
     }

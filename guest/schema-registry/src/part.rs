@@ -1,7 +1,6 @@
 //! Checks the keys or the values of one request, and asks the host each question only once.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use json_validator::shortened;
 use verbatim_kit::registry::{self, Missing, Severity};
@@ -12,6 +11,7 @@ use crate::failure::Failure;
 use crate::frame::Frame;
 use crate::mask::keys::Masks;
 use crate::masker::{Masker, Version};
+use crate::reports::{self, Reader, Sightings, report};
 use crate::schema::{Checks, Schema};
 use crate::strategy::Strategy;
 use crate::wire::{MAX_BYTES, Root};
@@ -25,20 +25,32 @@ pub(crate) const VALUE: Names = ("value", "__value_schema_id");
 type Checked<E> = Result<Option<Vec<u8>>, E>;
 type Answer<T> = Result<T, Failure>;
 
+/// A masker, and what the other types of record have shown if the topic has several subjects.
+type Masking = (Arc<Masker>, Option<Arc<Mutex<Sightings>>>);
+
+/// Why a record is not stored.
+pub(crate) struct Refusal {
+    pub(crate) message: String,
+    /// Whether the record itself is at fault.
+    pub(crate) is_invalid: bool,
+}
+
 /// The keys or the values.
 pub(crate) struct Part {
     noun: &'static str,
     header: &'static str,
     strategy: Strategy,
     checks: Checks,
+    refuses_unusable: bool,
     masks: Option<Arc<Masks>>,
+    pub(crate) reader: Reader,
     guids: Answers<u128, Result<u32, Missing>>,
     /// The fingerprint of each id, if its schema is needed.
     ids: Answers<u32, Answer<Option<u64>>>,
     /// Whether an id belongs to the subject of a root.
     roots: Answers<(u32, usize), Answer<()>>,
     /// Few are kept, because their cache cannot free them meanwhile.
-    maskers: Answers<(u32, usize), Answer<Arc<Masker>>, 8>,
+    maskers: Answers<(u32, usize), Answer<Masking>, 8>,
     /// The ids whose problem has been reported.
     reported: Answers<u32, ()>,
 }
@@ -48,58 +60,75 @@ impl Part {
         (noun, header): Names,
         strategy: Strategy,
         checks: Checks,
+        refuses_unusable: bool,
         masks: Option<Arc<Masks>>,
     ) -> Self {
-        let (guids, ids, roots) = (Answers::new(), Answers::new(), Answers::new());
-        let (maskers, reported) = (Answers::new(), Answers::new());
-        Self { noun, header, strategy, checks, masks, guids, ids, roots, maskers, reported }
+        Self {
+            noun,
+            header,
+            strategy,
+            checks,
+            refuses_unusable,
+            masks,
+            reader: Reader::Operator,
+            guids: Answers::new(),
+            ids: Answers::new(),
+            roots: Answers::new(),
+            maskers: Answers::new(),
+            reported: Answers::new(),
+        }
     }
 
     /// Checks the key or value of this record.
-    pub(crate) fn check(&self, bytes: &[u8], record: &Record) -> Checked<String> {
+    pub(crate) fn check(&self, bytes: &[u8], record: &Record) -> Checked<Refusal> {
         let Self { noun, header: name, .. } = self;
-        let by_prefix = || Frame::prefixed(bytes).map(|frame| self.conclude(frame.id, self.validate(frame)));
+        let by_frame = |frame: Frame<'_>| self.conclude(frame.id, self.validate(frame, record));
+        let by_prefix = || Frame::prefixed(bytes).map(by_frame);
+        let invalid = |message| Err(Refusal { message, is_invalid: true });
         // Deserializers prefer the last such header to the prefix.
         let Some((_, Some(header))) = record.headers.iter().rfind(|(key, _)| key == name) else {
-            return by_prefix().unwrap_or_else(|| Err(format!(
+            return by_prefix().unwrap_or_else(|| invalid(format!(
                 "the {noun} does not begin with a zero byte and a schema id: write it with a schema registry's serializer"
             )));
         };
         let id_of_guid = |guid| self.guids.get(guid, || registry::id_of_guid(guid));
-        let (checked, is_invalid) = match Frame::with_header(header, bytes, id_of_guid) {
-            None => (Err(format!("the header {name} has neither a schema id nor a GUID")), true),
-            Some(Err(missing)) => {
-                let message =
-                    format!("the {noun} with a GUID in the header {name} cannot be checked: {missing}");
-                (Err(message), missing != Missing::Pending)
-            }
-            Some(Ok(frame)) => {
-                let checked = self.validate(frame);
-                let is_invalid = matches!(checked, Err(Failure::Invalid(_)));
-                (self.conclude(frame.id, checked), is_invalid)
-            }
+        let checked = match Frame::with_header(header, bytes, id_of_guid) {
+            None => invalid(format!("the header {name} has neither a schema id nor a GUID")),
+            Some(Err(missing)) => Err(Refusal {
+                message: format!("the {noun} with a GUID in the header {name} cannot be checked: {missing}"),
+                is_invalid: missing != Missing::Pending,
+            }),
+            Some(Ok(frame)) => by_frame(frame),
         };
         // An application may have copied the header from the record that it read.
-        is_invalid.then(by_prefix).flatten().filter(Result::is_ok).unwrap_or(checked)
+        let is_invalid = matches!(checked, Err(Refusal { is_invalid: true, .. }));
+        let may_pass = |other: &Checked<Refusal>| !matches!(other, Err(Refusal { is_invalid: true, .. }));
+        is_invalid.then(by_prefix).flatten().filter(may_pass).unwrap_or(checked)
     }
 
     /// Tells the producer or the operator about a failure.
-    fn conclude(&self, id: u32, checked: Checked<Failure>) -> Checked<String> {
-        let refusal = |sentence: &str| Err(format!("the {} with schema id {id} {sentence}", self.noun));
+    fn conclude(&self, id: u32, checked: Checked<Failure>) -> Checked<Refusal> {
+        let is_invalid = matches!(checked, Err(Failure::Invalid(_)));
+        let refusal = |sentence: &str| {
+            Err(Refusal { message: format!("the {} with schema id {id} {sentence}", self.noun), is_invalid })
+        };
         let sentences = match checked {
             Ok(masked) => return Ok(masked),
             Err(Failure::Invalid(sentence)) => return refusal(&sentence),
             Err(Failure::Pending) => return refusal(&format!("cannot be checked: {}", Missing::Pending)),
             Err(Failure::Unusable(reason)) if self.masks.is_none() => {
-                let checked = if self.strategy == Strategy::Topic { "id and subject" } else { "id" };
-                self.reported.get(id, || {
-                    report(
-                        Severity::Problem,
-                        id,
-                        &format!("cannot be used, so records are checked only by {checked}: {reason}"),
-                    );
-                });
-                return Ok(None);
+                let effect = match self.strategy {
+                    _ if self.refuses_unusable => "refused",
+                    Strategy::Topic => "checked only by id and subject",
+                    _ => "checked only by id",
+                };
+                let sentence = format!("cannot be used, so records are {effect}: {reason}");
+                self.reported.get(id, || report(Severity::Problem, id, &sentence));
+                return if self.refuses_unusable {
+                    refusal(&format!("cannot be checked: {reason}"))
+                } else {
+                    Ok(None)
+                };
             }
             Err(Failure::Unusable(reason)) => {
                 vec![format!("cannot be used, so its records cannot be masked: {reason}")]
@@ -110,7 +139,7 @@ impl Part {
         refusal(&format!("is not stored, because its schema {}", sentences.join("; it ")))
     }
 
-    fn validate(&self, frame: Frame<'_>) -> Checked<Failure> {
+    fn validate(&self, frame: Frame<'_>, record: &Record) -> Checked<Failure> {
         let (id, reads_data) = (frame.id, self.checks.data || self.masks.is_some());
         if reads_data && frame.payload.len() > MAX_BYTES {
             return Err(format!("has more than {MAX_BYTES} bytes").into());
@@ -128,6 +157,12 @@ impl Part {
         let compiled = Schema::cached(id, fingerprint, self.checks.formats)?;
         let schema = compiled.as_ref().as_ref().map_err(|flaw| Failure::Unusable(flaw.clone()))?;
         if let Some(masks) = &self.masks {
+            if frame.is_probe() {
+                let roots = schema.roots().into_iter().filter(|root| self.admits(id, *root).is_ok());
+                let maskers = roots.map(|root| Ok(self.masking(id, fingerprint, root, masks)?.0));
+                let key = record.key.as_deref().and_then(Frame::prefixed).filter(|key| key.is_probe());
+                reports::describe(id, key.map(|key| key.id), masks, &maskers.collect::<Answer<Vec<_>>>()?)?;
+            }
             return self.mask(frame, fingerprint, schema, masks);
         }
         let (first, second, data) = schema.select(frame)?;
@@ -139,29 +174,28 @@ impl Part {
         Ok(None)
     }
 
-    fn mask(
-        &self,
-        frame: Frame<'_>,
-        fingerprint: u64,
-        schema: &Schema,
-        masks: &Arc<Masks>,
-    ) -> Checked<Failure> {
+    fn masking(&self, id: u32, fingerprint: u64, root: Root<'_>, masks: &Masks) -> Answer<Masking> {
+        self.maskers.get((id, root.index), || {
+            self.admits(id, root)?;
+            let version = Version { id, fingerprint, subject: self.subject(root.name)?, node: root.node };
+            let masker = Masker::cached(version, masks, self.checks)?;
+            let sightings = (self.strategy != Strategy::Topic).then(|| Sightings::note(masks, &masker));
+            Ok((masker, sightings))
+        })
+    }
+
+    fn mask(&self, frame: Frame<'_>, fingerprint: u64, schema: &Schema, masks: &Masks) -> Checked<Failure> {
         let id = frame.id;
-        let masker = |root: Root<'_>| {
-            self.maskers.get((id, root.index), || {
-                self.admits(id, root)?;
-                let version = Version { id, fingerprint, subject: self.subject(root.name)?, node: root.node };
-                Masker::cached(version, masks, self.checks)
-            })
-        };
-        if frame.is_probe() {
-            let roots = schema.roots().into_iter().filter(|root| self.admits(id, *root).is_ok());
-            describe(id, masks, &roots.map(masker).collect::<Answer<Vec<_>>>()?)?;
-        }
         let (first, second, data) = schema.select(frame)?;
         let prefix = frame.whole.get(..frame.whole.len() - data.len()).unwrap_or_default();
-        let apply =
-            |root, data: &[u8], is_certain| masker(root)?.apply(schema, root, prefix, data, is_certain);
+        let apply = |root, data: &[u8], is_certain| {
+            let masking = self.masking(id, fingerprint, root, masks)?;
+            let masked = masking.0.apply(schema, root, prefix, data, is_certain)?;
+            if !frame.is_probe() {
+                self.note_stored(id, masks, &masking);
+            }
+            Ok::<_, Failure>(masked)
+        };
         let fits = |root, data: &[u8]| self.admits(id, root).is_ok() && schema.validate(root, data).is_ok();
         let masked = match second.filter(|second| fits(*second, data)) {
             None => apply(first, data, true)?,
@@ -175,14 +209,21 @@ impl Part {
                 if fits(first, data) && fits(second, data) { Ok(masked) } else { Err(Failure::Blocked(vec![conflict.to_owned()])) }
             })?,
         };
-        if let Ok(masker) = masker(first)
-            && masker.orphaned != 0
-            && !frame.is_probe()
-        {
-            self.reported
-                .get(id, || report(Severity::Problem, id, &orphaned(&masks.listed(masker.orphaned))));
-        }
         Ok((masked != frame.whole).then_some(masked))
+    }
+
+    fn note_stored(&self, id: u32, masks: &Masks, (masker, sightings): &Masking) {
+        let sentences =
+            if self.reader == Reader::Operator { &masker.questions } else { &masker.readable_uses };
+        if sentences.is_empty() && masker.orphaned.is_empty() {
+            return;
+        }
+        let overdue =
+            sightings.as_ref().map(|sightings| Sightings::overdue(sightings, &masker.orphaned, self.reader));
+        let orphaned = overdue.as_ref().unwrap_or(&masker.orphaned);
+        if !sentences.is_empty() || !orphaned.is_empty() {
+            self.reported.get(id, || reports::stored(id, masks, sentences, orphaned));
+        }
     }
 
     /// Checks the subject if it depends on the name of the record.
@@ -205,29 +246,4 @@ impl Part {
         let name = if self.strategy == Strategy::Topic { Some(self.noun) } else { name };
         Ok(self.strategy.subject(name.ok_or("has no subject, because its schema has no name or `title`")?))
     }
-}
-
-/// Tells a deployment what the masks do to the types that records of a schema can have.
-fn describe(id: u32, masks: &Masks, maskers: &[Arc<Masker>]) -> Answer<()> {
-    let unmatched = maskers.iter().map(|masker| masker.unmatched).reduce(|all, one| all & one);
-    for (_, mask) in masks.each(unmatched.unwrap_or_default()) {
-        report(Severity::Note, id, &format!("has no field {}", mask.name));
-    }
-    let obstacles: BTreeSet<_> = maskers.iter().flat_map(|masker| &masker.obstacles).collect();
-    if obstacles.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::Blocked(obstacles.into_iter().cloned().collect()))
-    }
-}
-
-fn orphaned(paths: &str) -> String {
-    format!(
-        "does not declare the masked field {paths}, and neither does another version: if the field has a new name, \
-         its data is stored readable until you `--mask` that; if no record has the old name any more, `--unmask` it"
-    )
-}
-
-fn report(severity: Severity, id: u32, sentence: &str) {
-    registry::report(severity, &format!("the schema with id {id} {sentence}"));
 }

@@ -25,7 +25,7 @@ thread_local! {
 }
 
 /// What is checked besides id and subject.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Checks {
     pub(crate) data: bool,
     /// The keyword `format` of JSON Schema.

@@ -43,6 +43,7 @@ mod groups;
 mod hold_steps;
 mod host;
 mod last_look;
+mod left_rules;
 mod leftovers;
 mod live;
 mod machine;

@@ -1,13 +1,17 @@
 //! `verbatim verify`: compares topics of two clusters batch by batch, and reports the first difference.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
 use regex::Regex;
 use verbatim_admin::connect::{Side, brokers, reach};
 use verbatim_mirror::verify::{Options, Verification, Verifier};
+use verbatim_modules::{DirectAdmission, Modules};
 
+use super::budgets::Budgets;
 use super::client::GlobalOptions;
 use super::output::{Output, print_error};
 use super::progress::{self, Line};
@@ -39,10 +43,11 @@ impl Verify {
     ) -> anyhow::Result<ExitCode> {
         let options = self.options.or(file);
         let by_records = options.records;
+        let masks = options.require_masked.then(|| masks(options.registry_config.clone())).transpose()?;
         let (exclude, (options, first)) = (options.exclude()?, options.options(of_target)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
-        let found = runtime.block_on(verify(options, first, &exclude, by_records));
+        let found = runtime.block_on(verify(options, first, &exclude, by_records, masks.as_ref()));
         // Fetches that are still in progress are abandoned.
         runtime.shutdown_background();
         match found {
@@ -58,11 +63,21 @@ impl Verify {
     }
 }
 
+/// Loads the bundled modules that mask.
+fn masks(login: Option<PathBuf>) -> anyhow::Result<DirectAdmission> {
+    let mut modules = Modules::open(&Budgets::default().config_with(None, login)?)?;
+    for name in ["redact", "schema-registry"] {
+        modules.add_file(name, format!("bundled:{name}").as_ref())?;
+    }
+    Ok(DirectAdmission::new(Arc::new(modules)))
+}
+
 async fn verify(
     mut options: Options,
     first: Side,
     exclude: &[Regex],
     by_records: bool,
+    masks: Option<&DirectAdmission>,
 ) -> anyhow::Result<Verification> {
     // Invalid options are reported before any connection.
     Verifier::new(options.clone())?;
@@ -75,7 +90,9 @@ async fn verify(
     }
     let verifier = Verifier::new(options)?.exclude(exclude);
     let verifier = if by_records { verifier.by_records() } else { verifier };
-    Ok(progress::beside(verifier.verification(), || describe(&verifier)).await?)
+    let verifying =
+        masks.map_or_else(|| verifier.verification(), |masks| verifier.verification_of_masks(masks));
+    Ok(progress::beside(verifying, || describe(&verifier)).await?)
 }
 
 fn describe(verifier: &Verifier) -> Line {

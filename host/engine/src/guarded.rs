@@ -137,6 +137,22 @@ impl<P: Partition> Partition for Guarded<P> {
         self.ask(String::new(), P::client)
     }
 
+    fn may_wait(&mut self) -> bool {
+        self.ask(false, P::may_wait)
+    }
+
+    fn has_real_records(&mut self) -> bool {
+        self.ask(true, P::has_real_records)
+    }
+
+    fn is_direct_copy(&mut self) -> bool {
+        self.ask(false, P::is_direct_copy)
+    }
+
+    fn warn(&mut self, problem: &str) {
+        self.ask((), |inner| inner.warn(problem));
+    }
+
     fn trace(&mut self, line: &str) {
         self.ask((), |inner| inner.trace(line));
     }

@@ -105,6 +105,30 @@ pub trait Partition: Any + Send {
         String::new()
     }
 
+    /// Returns true if the caller waits for the schemas of a watched rule too.
+    #[doc(hidden)]
+    fn may_wait(&mut self) -> bool {
+        false
+    }
+
+    /// Returns true unless the records are those of a test.
+    #[doc(hidden)]
+    fn has_real_records(&mut self) -> bool {
+        self.topic().is_some()
+    }
+
+    /// Returns true if a direct mirror asks, which has other options than a deployment.
+    #[doc(hidden)]
+    fn is_direct_copy(&mut self) -> bool {
+        false
+    }
+
+    /// Logs the beginning of a problem that a rule has reported.
+    #[doc(hidden)]
+    fn warn(&mut self, problem: &str) {
+        self.trace(problem);
+    }
+
     /// Logs a line that the module wrote. Its size and rate are already limited.
     fn trace(&mut self, line: &str);
 }

@@ -31,6 +31,11 @@ pub trait Registries: Debug + Send + Sync {
 
     /// Checks that a registry answers. A failure raises no alert, because the address may be mistyped.
     fn probe(&self, registry: &str) -> Fetched;
+
+    /// Returns true while an answer is only delayed, as by a rate limit.
+    fn is_busy(&self, _registry: &str) -> bool {
+        false
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +50,8 @@ pub struct Question {
     pub wanted: Wanted,
     /// True for a watched rule, to which an old answer is better than none.
     pub cannot_wait: bool,
+    /// A digest of the topic's keys. After they have changed, versions are listed again.
+    pub keys: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +62,8 @@ pub enum Wanted {
     /// The ids of the subject, the latest first: those that it has now, or those before the id, including deleted ones.
     Versions,
     EarlierVersions,
+    /// The schema of one of these, which the registry may have deleted since.
+    Version,
 }
 
 impl std::fmt::Display for Question {

@@ -1,12 +1,16 @@
 //! A watched module judges records without effect, and its verdicts are counted.
 
+mod advice;
 mod findings;
 mod ledger;
 mod reasons;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+pub use self::advice::for_mirror;
 pub use self::findings::{Findings, Outcome, Severity};
 pub use self::ledger::{Ledger, Reported, Row};
-pub(crate) use self::reasons::{is_validator, without_data};
+pub(crate) use self::reasons::{Data, is_validator};
 use crate::Misconfigured;
 
 /// The key with the mode, after the name of a module and a dot. No module gets it.
@@ -17,6 +21,11 @@ pub const ENFORCE: &str = "enforce";
 /// Returns the topic config with the mode of the module that has this name in its description.
 pub fn mode_key(described: &str) -> String {
     format!("{described}.{MODE_KEY}")
+}
+
+/// Returns a number that changes with a topic's keys.
+pub(crate) fn digest(keys: &[(String, String)]) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(keys)
 }
 
 /// Checks the mode among a module's keys, and returns the others.

@@ -201,7 +201,8 @@ impl Site for Deployments {
             // No trial finds these, because they name particular records.
             let drops = |(key, value): &(&String, &String)| {
                 key.starts_with("redact.drop.") && !value.is_empty()
-                    || *key == "redact.json.invalid" && *value == "drop"
+                    || ["redact.json.invalid", "schema-registry.invalid"].contains(&key.as_str())
+                        && *value == "drop"
             };
             if let Some((key, _)) = properties.iter().find(drops) {
                 return Err(format!("with {key}, {DROPS}"));

@@ -37,7 +37,6 @@ impl Follower {
         if !(is_loading && self.applied.as_ref().is_none_or(can_wait)) {
             let report = Report { address: shared.address.clone(), missing, format: LEVEL };
             let due = (era.number, table.revision, report);
-            report_failure(shared, &due.2);
             if self.applied.as_ref() != Some(&due) {
                 shared.rules.send_replace(Arc::new(Rules::new(
                     &table,
@@ -46,6 +45,7 @@ impl Follower {
                 )));
                 self.applied = Some(due);
             }
+            self.applied.iter().for_each(|(.., report)| report_failure(shared, report));
             loader::remove_withdrawn(&shared.modules, &table).map_err(|error| anyhow!(error))?;
         }
         let Some((_, revision, report)) = &self.applied else { return Ok(None) };
@@ -54,11 +54,18 @@ impl Follower {
 }
 
 fn report_failure(shared: &Shared, report: &Report) {
-    let failed = report.missing.iter().find_map(|(name, state)| match state {
-        Missing::Failed(error) => {
-            Some(format!("the topics of {name} accept no writes, because it cannot be loaded: {error}"))
-        }
+    let unloadable = shared.rules.borrow().unloadable.clone();
+    let failures = report.missing.iter().filter_map(|(name, state)| match state {
+        Missing::Failed(error) => Some((unloadable.contains(name), name, error)),
         Missing::Loading => None,
+    });
+    let failed = failures.max_by_key(|(is_enforced, ..)| *is_enforced).map(|(is_enforced, name, error)| {
+        match is_enforced {
+            true => format!(
+                "the topics that enforce {name} accept no writes, because it cannot be loaded: {error}"
+            ),
+            false => format!("{name} watches no records, because it cannot be loaded: {error}"),
+        }
     });
     shared.problems.set(
         "modules",

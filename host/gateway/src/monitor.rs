@@ -8,7 +8,7 @@ mod waves;
 use std::fmt;
 
 use serde_json::json;
-use verbatim_monitor::{Health, Listed, MetricsSource as _, MetricsWriter, Section, Site};
+use verbatim_monitor::{Health, Listed, MetricsSource as _, MetricsWriter, PROBLEMS, Section, Site};
 use verbatim_protocol::clock::now_ms;
 use verbatim_topics::patterns::Pattern;
 use verbatim_topics::properties::{MODULE, rules};
@@ -20,6 +20,8 @@ const LISTED_MAX: usize = 200;
 
 impl Site for Shared {
     fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
+        let sections = self.sections().map_err(|_| fmt::Error)?;
+        out.one(&PROBLEMS, Some(sections.iter().map(|section| section.problems.len() as u64).sum()))?;
         metrics::write_traffic(self, out)?;
         metrics::write_logins(self, out)?;
         metrics::write_switches(self, out)?;

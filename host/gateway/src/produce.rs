@@ -54,6 +54,10 @@ pub(crate) async fn judge(shared: &Shared, eras: &Eras, mut judged: Judged) -> R
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
     shared.counters.refused.add(judged.refused.batches.len() - earlier);
+    for (module, cause) in judged.failures.drain(..) {
+        let remedy = "Correct the module, or restore its previous version with `verbatim module rollback`. Producers lose the batches on which it fails.";
+        shared.problems.set(&format!("module {module}"), Some(cause), remedy);
+    }
     for module in judged.refused_by.drain(..) {
         *shared.counters.refusals().entry(module).or_default() += 1;
     }

@@ -9,6 +9,7 @@ use verbatim_modules::site::Properties;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_topics::patterns::Patterns;
+use verbatim_topics::properties::selects;
 
 use crate::repeats::Repeats;
 use crate::table::{Missing, Table};
@@ -21,6 +22,8 @@ const COMBINATIONS_MAX: usize = 2_048;
 #[derive(Default)]
 pub(crate) struct Rules {
     pub(crate) topics: Topics,
+    /// The modules that have failed to load, and that some topic enforces.
+    pub(crate) unloadable: BTreeSet<String>,
 }
 
 /// The topics with rules of their own, and those that patterns cover.
@@ -48,15 +51,19 @@ impl Rules {
         missing: &BTreeMap<String, Missing>,
         names: BTreeMap<String, String>,
     ) -> Self {
+        let failed =
+            missing.iter().filter(|(_, state)| **state != Missing::Loading).map(|(name, _)| name.clone());
+        let mut unloadable = BTreeSet::from_iter(failed);
         let (patterns, missing) = (table.modules.patterns.clone(), missing.keys().cloned().collect());
         let topics = Topics { patterns, missing, names, ..Topics::default() };
+        unloadable.retain(|name| topics.enforces(table, name));
         let own = Refusal::new(ErrorCode::TopicAuthorizationFailed, "only gateways write to this topic");
         let named = table.topics().into_iter().map(|(topic, own)| {
             let rules = TopicRules::new(topics.select(&topic, own));
             (topic, rules)
         });
         let named = named.chain([(GATEWAYS_TOPIC.to_owned(), TopicRules::new(Err(own)))]).collect();
-        Self { topics: Topics { named, ..topics } }
+        Self { topics: Topics { named, ..topics }, unloadable }
     }
 }
 
@@ -86,6 +93,15 @@ impl Topics {
         selections.flat_map(Selection::names).chain(self.patterns.iter().map(|pattern| &pattern.module))
     }
 
+    /// Returns true if a topic or a pattern cannot do without a missing module.
+    fn enforces(&self, table: &Table, name: &str) -> bool {
+        let existing = table.topics().into_keys().map(|topic| table.covered(&topic));
+        existing.chain(self.patterns.of(name).map(|pattern| pattern.as_topic().1)).any(|mut properties| {
+            skip_watched(&self.missing, &self.names, &mut properties);
+            selects(&properties, name)
+        })
+    }
+
     fn select(&self, topic: &str, mut properties: Properties) -> Result<Selection, Refusal> {
         self.patterns.cover(topic, &mut properties).map_err(Refusal::retriable)?;
         skip_watched(&self.missing, &self.names, &mut properties);
@@ -107,14 +123,14 @@ impl TopicRules {
     /// Logs a refusal, because some clients do not show its text.
     pub(crate) fn log(&self, topic: &str, refusal: &Refusal) {
         match self.is_due(refusal) {
-            true => tracing::warn!(topic, reason = refusal.text, "refused a write"),
-            false => tracing::debug!(topic, reason = refusal.text, "refused a write"),
+            true => tracing::warn!(topic, reason = refusal.shown(), "refused a write"),
+            false => tracing::debug!(topic, reason = refusal.shown(), "refused a write"),
         }
     }
 
     fn is_due(&self, refusal: &Refusal) -> bool {
         // Offsets and sizes do not make another reason.
-        self.logged.is_due((refusal.code, refusal.text.replace(|one: char| one.is_ascii_digit(), "")))
+        self.logged.is_due((refusal.code, refusal.shown().replace(|one: char| one.is_ascii_digit(), "")))
     }
 }
 

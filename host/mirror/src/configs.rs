@@ -9,7 +9,9 @@ mod translation;
 use std::collections::BTreeMap;
 
 use verbatim_client::cluster::{Setting, TopicSettings};
-use verbatim_protocol::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND, RULES};
+use verbatim_protocol::topic_properties::{
+    COMPACTION, EXACT, MODULE, PREFIX, REPORT, REWIND, REWRITE, RULES,
+};
 
 use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use read::{Reader, cluster_defaults, is_protected, read, values};
@@ -429,6 +431,15 @@ pub(crate) fn is_compacted(topic: &TopicSettings) -> bool {
 /// configs that are not known to be harmless.
 pub(crate) fn shapes_records(name: &str) -> bool {
     name != REWIND && name != COMPACTION && !is_kafkas(name)
+}
+
+/// Returns the configs of a copy that select its modules, and their keys.
+pub(crate) fn module_configs(copy: &TopicSettings) -> BTreeMap<String, String> {
+    let is_of_modules = |name: &str| {
+        [MODULE, RULES, REWRITE].contains(&name) || shapes_records(name) && !name.starts_with(PREFIX)
+    };
+    let own = copy.all.iter().filter(|(name, setting)| setting.is_override && is_of_modules(name));
+    own.filter_map(|(name, setting)| Some((name.clone(), setting.value.clone()?))).collect()
 }
 
 fn is_kafkas(name: &str) -> bool {

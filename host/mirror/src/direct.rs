@@ -44,6 +44,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use additions::Additions;
+#[doc(hidden)]
+pub use admission::Tried;
 pub use admission::{Admission, Refusal, Remote};
 #[doc(hidden)]
 pub use copies::Choices;

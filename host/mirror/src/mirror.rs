@@ -57,6 +57,7 @@ mod groups;
 mod inspector;
 mod left_out;
 mod lineage;
+mod module_trial;
 mod monitor;
 mod overlap;
 mod partition;

@@ -57,6 +57,7 @@ mod head;
 mod incremental;
 mod jobs;
 mod logs;
+mod masked;
 mod noted;
 mod options;
 mod pair;
@@ -102,6 +103,8 @@ use direct::ByRecords;
 pub use error::VerifyError;
 pub use incremental::Incremental;
 use logs::bounds;
+#[doc(hidden)]
+pub use masked::Masks;
 pub use options::{Options, Sample, whole_name};
 use pair::Pair;
 pub use report::{
@@ -215,10 +218,19 @@ impl Verifier {
     pub fn verification(
         &self,
     ) -> Pin<Box<dyn Future<Output = Result<Verification, VerifyError>> + Send + '_>> {
-        Box::pin(self.verify())
+        Box::pin(self.verify(None))
     }
 
-    async fn verify(&self) -> Result<Verification, VerifyError> {
+    /// Does the same as [`Verifier::verification`], and also requires that each copy is masked.
+    #[doc(hidden)]
+    pub fn verification_of_masks<'a>(
+        &'a self,
+        masks: &'a dyn Masks,
+    ) -> BoxFuture<'a, Result<Verification, VerifyError>> {
+        Box::pin(self.verify(Some(masks)))
+    }
+
+    async fn verify(&self, masks: Option<&dyn Masks>) -> Result<Verification, VerifyError> {
         let clusters = [("source", Some(&self.shared.source)), ("target", self.shared.target.as_ref())];
         let clusters = clusters.into_iter().filter_map(|(name, cluster)| Some((name, cluster?.clone())));
         let _logging: Vec<_> = clusters
@@ -242,6 +254,9 @@ impl Verifier {
             group.target_topic = target_name(&group.topic);
         }
         report.partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        if let Some((masks, target)) = masks.zip(self.shared.target.as_ref()) {
+            masked::check(masks, target, &mut report.partitions).await;
+        }
         // The reports already describe partitions and groups.
         let others = inventory.items.iter().filter(|item| {
             item.state != State::Copied && (item.kind != Kind::Group || item.state == State::Unmatched)

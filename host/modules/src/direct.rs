@@ -3,7 +3,10 @@
 //! A module sees a partition of a direct copy as one of an exact topic that accepts the batches at its end. The mirror
 //! itself finds out what the target has, so the module meets no stored batches, producers or earlier leader epochs.
 
+mod aborted;
 mod calls;
+mod masks;
+mod trial;
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -16,21 +19,26 @@ use std::time::Instant;
 use bytes::Bytes;
 use calls::Piece;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::Partition;
 use verbatim_engine::registry::Awaited;
 use verbatim_engine::{
     Call, Denied, Failure, Judge as _, Judged, Plan, Poison, PoisonKey, SlotJudge, refusal_code,
 };
-use verbatim_mirror::direct::{Admission, Refusal, Remote};
+use verbatim_mirror::direct::{Admission, Refusal, Remote, Tried};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::clock::now_ms;
 use verbatim_topics::TopicKeys;
 use verbatim_topics::properties::DEFAULT_MODULE;
 
 use super::{Modules, Topics};
+use crate::keys::{REGISTRY, is_watched};
 use crate::remote::{Pool, RemoteLog, Rules, lock, printable};
 
 /// The size up to which the default module judges headers on the caller's thread. Changing threads would cost more.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+
+const WAY_PAST: &str =
+    "; to leave such records out, start the mirror with --target-config schema-registry.invalid=drop";
 
 /// The [`Admission`] of a direct mirror that judges with these modules. Cheap to clone.
 ///
@@ -75,6 +83,19 @@ impl Admission for DirectAdmission {
         let _ = self.0.rules(copy, properties);
     }
 
+    fn try_copy(&self, tried: Tried) -> BoxFuture<'_, Vec<String>> {
+        let inner = Arc::clone(&self.0);
+        let trying = move || {
+            let rules = Rules::new(&tried.properties)?;
+            let topic = inner.name_for_rules(&rules, Some(&tried.topic), &tried.copy)?;
+            Ok(trial::run(&inner.modules, &rules, &topic, &tried.batches))
+        };
+        Box::pin(async {
+            let lines = self.0.pool.run(trying).await.flatten();
+            lines.unwrap_or_else(|cause| vec![format!("warning: its modules could not be tried: {cause}")])
+        })
+    }
+
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
         Box::pin(async move {
             let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
@@ -84,6 +105,7 @@ impl Admission for DirectAdmission {
             if judges_headers && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, Piece::new(batches, arrival_ms), &mut None);
             }
+            let batches = if judges_headers { batches } else { aborted::emptied(batches, &remote.aborted) };
             loop {
                 let (inner, rules, remote) = (Arc::clone(&self.0), Arc::clone(&rules), remote.clone());
                 let (piece, mut awaited) = (Piece::new(batches.clone(), arrival_ms), None);
@@ -118,6 +140,25 @@ impl Inner {
 })
     }
 
+    /// Returns the topic from which rules derive their subjects: that of the source, unless the copy has a subject of its own.
+    fn name_for_rules(&self, rules: &Rules, source: Option<&String>, copy: &str) -> Result<String, String> {
+        if let Some(known) = rules.name_for_rules.get() {
+            return Ok(known.clone());
+        }
+        let keys = Vec::from_iter((*rules.properties).clone());
+        let all = rules.rules.iter().filter_map(|name| Some(self.modules.get(name)?.slot.current()));
+        let asking = all.into_iter().find(|rule| rule.module().has_registry());
+        let name = match source.filter(|source| *source != copy).zip(asking) {
+            Some((source, rule))
+                if rule.module().versions(&keys, &format!("{copy}-value"), now_ms())?.is_empty() =>
+            {
+                source
+            }
+            _ => copy,
+        };
+        Ok(rules.name_for_rules.get_or_init(|| name.to_owned()).clone())
+    }
+
     /// Sets `awaited` if the result only says that a rule lacks this schema.
     fn judge(
         &self,
@@ -126,6 +167,8 @@ impl Inner {
         piece: Piece,
         awaited: &mut Option<Awaited>,
     ) -> Result<Bytes, Refusal> {
+        let topic = self.name_for_rules(rules, remote.source_topic.as_ref(), &remote.partition.topic);
+        let named = Partition { topic: topic.map_err(Refusal::Temporary)?, index: remote.partition.index };
         let mut judge = self.take_judge(&rules.module).map_err(Refusal::Final)?;
         let mut reviewers = rules
             .rules
@@ -134,11 +177,11 @@ impl Inner {
             .collect::<Result<Vec<_>, _>>()
             .map_err(Refusal::Final)?;
         let judged = piece.judge(rules, remote, |call| {
-            let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition, &Arc::default()));
-            let mut accepted = self.accepted(rules, &judge, judged)?;
+            let judged = judge.judge(call, RemoteLog::new(rules, &named, &Arc::default()));
+            let mut accepted = self.accepted(rules, &mut judge, judged)?;
             for rule in &mut reviewers {
                 let (call, partition, plan) = accepted;
-                let judged = rule.review(Judged { call, partition, verdict: Ok(plan) });
+                let judged = review(rules, rule, call, partition, plan);
                 *awaited = rule.awaited().filter(|_| judged.verdict.is_err());
                 accepted = self.accepted(rules, rule, judged)?;
             }
@@ -152,7 +195,7 @@ impl Inner {
     fn accepted(
         &self,
         rules: &Rules,
-        judge: &SlotJudge<RemoteLog>,
+        judge: &mut SlotJudge<RemoteLog>,
         judged: Judged<RemoteLog>,
     ) -> Result<(Call, RemoteLog, Plan), Refusal> {
         let Judged { call, partition, verdict } = judged;
@@ -162,7 +205,8 @@ impl Inner {
         Ok((call, partition, plan))
     }
 
-    fn refusal(&self, judge: &SlotJudge<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
+    fn refusal(&self, judge: &mut SlotJudge<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
+        let shown = judge.take_findings().refusal;
         let (name, described) = (judge.slot().name(), judge.describe());
         let module = format!("module {name} ({} {})", described.name, described.version);
         let offset = |index: Option<u32>| {
@@ -171,8 +215,13 @@ impl Inner {
         };
         let failure = match denied {
             Denied::Refused(refusal) => {
-                let (offset, text) = (offset(refusal.batch), printable(&refusal.text));
-                let text = format!("{module} refuses the batch at offset {offset}: {text}");
+                let text = printable(shown.as_ref().unwrap_or(&refusal.text));
+                let is_invalid = refusal_code(refusal.reason).number == ErrorCode::InvalidRecord.number();
+                let way_past = if is_invalid && described.name == REGISTRY { WAY_PAST } else { "" };
+                let text = format!(
+                    "{module} refuses the batch at offset {}: {text}{way_past}",
+                    offset(refusal.batch)
+                );
                 // The rule has a problem, and not the record.
                 let may_pass = self.modules.has_rule(name)
                     && refusal_code(refusal.reason).number == ErrorCode::KafkaStorageError.number();
@@ -191,6 +240,27 @@ impl Inner {
             false => Refusal::Temporary(text),
         }
     }
+}
+
+/// Asks a rule. No producer waits for a mirror, so a watched rule gets its schemas too, unless the registry fails.
+fn review(
+    rules: &Rules,
+    rule: &mut SlotJudge<RemoteLog>,
+    call: Call,
+    mut partition: RemoteLog,
+    plan: Plan,
+) -> Judged<RemoteLog> {
+    partition.may_wait = is_watched(&rules.properties, &rule.describe().name);
+    let again = partition.may_wait.then(|| (plan.clone(), Instant::now()));
+    let mut judged = rule.review(Judged { call, partition, verdict: Ok(plan) });
+    while let Some((plan, begun)) =
+        again.as_ref().filter(|_| judged.verdict.is_err() && judged.partition.may_wait)
+        && let Some(awaited) = rule.awaited()
+    {
+        judged.partition.may_wait = awaited.block(*begun).is_ok();
+        judged = rule.review(Judged { verdict: Ok(plan.clone()), ..judged });
+    }
+    judged
 }
 
 impl Topics for DirectAdmission {

@@ -110,6 +110,9 @@ pub struct Refusal {
     pub module: Option<String>,
     /// The schema with which the batch can be judged again.
     pub awaited: Option<Box<Awaited>>,
+    /// The text without the data of a record, if a rule has worded it.
+    pub without_data: Option<Box<str>>,
+    pub is_failure: bool,
 }
 
 /// The batch to forward instead of the received one, if a module has changed it.
@@ -124,7 +127,20 @@ pub struct Changed {
 
 impl Refusal {
     pub fn new(code: ErrorCode, text: impl Into<String>) -> Self {
-        Self { code: code.number(), text: text.into(), records: Vec::new(), module: None, awaited: None }
+        Self {
+            code: code.number(),
+            text: text.into(),
+            records: Vec::new(),
+            module: None,
+            awaited: None,
+            without_data: None,
+            is_failure: false,
+        }
+    }
+
+    /// Returns the text for logs.
+    pub fn shown(&self) -> &str {
+        self.without_data.as_deref().unwrap_or(&self.text)
     }
 
     /// Returns an error after which the producer tries again.
@@ -283,7 +299,8 @@ fn sealed(header: &Header, payload: &[u8]) -> Bytes {
     batch.into()
 }
 
-fn refusal(judge: &SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
+fn refusal(judge: &mut SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
+    let shown = judge.take_findings().refusal;
     let described = judge.describe();
     let module = format!("module {} {}", described.name, described.version);
     let cause = printable(&denied.to_string());
@@ -294,9 +311,14 @@ fn refusal(judge: &SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
             records: judge.refused_records(),
             module: None,
             awaited: judge.awaited().map(Box::new),
+            without_data: shown.map(|shown| format!("{}, refused by {module}", printable(&shown)).into()),
+            is_failure: false,
         },
-        Denied::Failed(Failure::Start { .. }) => Refusal::retriable(format!("{module}: {cause}")),
+        Denied::Failed(Failure::Start { .. }) => {
+            Refusal { is_failure: true, ..Refusal::retriable(format!("{module}: {cause}")) }
+        }
         Denied::Failed(_) => Refusal {
+            is_failure: !fuse::is_blown(),
             records: Vec::from_iter(
                 judge.trapped_on().map(|record| RefusedRecord::new(record, cause.clone())),
             ),

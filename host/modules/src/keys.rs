@@ -17,6 +17,8 @@ pub(crate) const REDACT_PATHS: &str = "redact.mask.json";
 pub(crate) const REDACT_INVALID: &str = "redact.json.invalid";
 /// The beginning of the keys of `schema-registry`, each of which has a path and its replacement.
 pub(crate) const REGISTRY_MASK: &str = "schema-registry.mask.";
+/// The key with the list of fields that stay readable. All others are masked.
+pub(crate) const REGISTRY_READABLE: &str = "schema-registry.readable";
 const AUTO: &str = "auto";
 const OFF: &str = "off";
 
@@ -97,6 +99,13 @@ pub(crate) fn masked_paths<'a>(properties: &'a Properties, described: &str) -> V
             .collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns the only paths that `schema-registry` leaves readable on a topic, if it has such a list.
+pub(crate) fn readable_paths<'a>(properties: &'a Properties, described: &str) -> Option<Vec<&'a str>> {
+    let value =
+        properties.get(REGISTRY_READABLE).filter(|value| described == REGISTRY && value.trim() != OFF);
+    value.map(|_| list(properties, REGISTRY_READABLE).collect())
 }
 
 /// Takes a module off a topic, with its keys. `names` are the loaded modules.

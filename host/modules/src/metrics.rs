@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use verbatim_engine::watch::Severity;
 use verbatim_engine::{Counts, FAILURE_LABELS, Generation, REASON_LABELS, TIME_BOUNDS_NS};
 use verbatim_monitor::{Family, Kind, MetricsSource, MetricsWriter, Section};
+use verbatim_protocol::clock::now_ms;
 
 use super::{Modules, Outcome, section};
 
@@ -69,10 +71,17 @@ const WATCHED: Family = Family {
     help: "Number of records by what a watched module would have done: accept, change, drop, refuse, fail; skip if it has not judged them.",
 };
 
+const PROBLEMS: Family = Family {
+    name: "verbatim_rule_problems",
+    kind: Kind::Gauge,
+    labels: &["records"],
+    help: "Number of problems that rules or their registries have, by what happens to the records meanwhile: held or stored.",
+};
+
 /// All families, which must be documented in docs/reference/metrics.md.
 #[cfg(test)]
 const FAMILIES: &[&Family] =
-    &[&SERVES, &CALLS, &BATCHES, &REFUSALS, &FAILURES, &DURATION, &MEMORY, &SWAPS, &WATCHED];
+    &[&SERVES, &CALLS, &BATCHES, &REFUSALS, &FAILURES, &DURATION, &MEMORY, &SWAPS, &WATCHED, &PROBLEMS];
 
 /// Reads a number of a generation.
 type Number = fn(&Counts) -> u64;
@@ -125,6 +134,14 @@ impl MetricsSource for Modules {
         }
         totals(out, &shown)?;
         by_kind(out, &shown)?;
+        let severities = Vec::from_iter(all.values().flat_map(|named| {
+            Vec::from_iter(named.slot.current().ledger().problems(now_ms()).map(|reported| reported.severity))
+        }));
+        let held = severities.iter().filter(|severity| **severity == Severity::Blocking).count();
+        out.family(&PROBLEMS, |series| {
+            series.number(&["held"], (held + self.registries.holding()) as u64)?;
+            series.number(&["stored"], (severities.len() - held) as u64)
+        })?;
         out.family(&WATCHED, |series| {
             all.iter().try_for_each(|(name, named)| {
                 let rows = named.slot.current().ledger().rows.clone();

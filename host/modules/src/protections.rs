@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::keys::{REDACT, REDACT_INVALID, REGISTRY, is_watched, list, masked_paths};
+use crate::keys::{REDACT, REDACT_INVALID, REGISTRY, is_watched, list, masked_paths, readable_paths};
 use crate::site::Properties;
 
 /// A text for the operator, and what it does not show, because record keys may be secret.
@@ -12,6 +12,10 @@ type Protection<'a> = (String, &'a str);
 pub(crate) fn masks<'a>(properties: &'a Properties, described: &str) -> BTreeSet<Protection<'a>> {
     let mut all = BTreeSet::from_iter(
         masked_paths(properties, described).into_iter().map(|path| (format!("masking {path}"), "")),
+    );
+    all.extend(
+        readable_paths(properties, described)
+            .map(|_| ("masking all fields that are not listed".to_owned(), "")),
     );
     if described == REDACT {
         for (key, text) in [
@@ -80,6 +84,13 @@ mod tests {
             (REDACT, "", "redact.json.invalid=keep", Some("keeping out values that are not JSON")),
             (REGISTRY, "schema-registry.mask.$.a=auto", "schema-registry.mask.$.a=0", None),
             (REGISTRY, "schema-registry.mask.$.a=auto", "schema-registry.mask.$.a=off", Some("masking $.a")),
+            (REGISTRY, "schema-registry.readable=$.a", "schema-registry.readable=$.a,$.b", None),
+            (
+                REGISTRY,
+                "schema-registry.readable=$.a",
+                "schema-registry.readable=off",
+                Some("masking all fields that are not listed"),
+            ),
             (REGISTRY, "", "schema-registry.check=id", Some("checking records against their schemas")),
             ("own", "", "own.verbatim.mode=watch", Some("refusing writes")),
             ("own", "own.verbatim.mode=watch", "own.verbatim.mode=watch", None),

@@ -1,11 +1,12 @@
 //! Fetches the schemas that rules ask for, on a thread of its own.
 //!
-//! - `api` has the requests of Confluent's API, and `cache` and `lists` what they have returned.
+//! - `api` has the requests of Confluent's API, and `cache`, `history` and `lists` what they have returned.
 //! - `registry` decides when to ask, so that producers of wrong ids neither flood the registry nor delay others.
 //! - `saved` keeps schemas through a restart during an outage of the registry.
 
 mod api;
 mod cache;
+mod history;
 mod lists;
 mod login;
 mod registry;
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::runtime::{Builder, Runtime};
-use verbatim_engine::registry::{self as contract, Answer, Fetched, Question};
+use verbatim_engine::registry::{self as contract, Answer, Fetched, Question, Wanted};
 use verbatim_monitor::Problem;
 use verbatim_net::client::RegistryUrl;
 
@@ -47,6 +48,11 @@ impl Registries {
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
         lock(&self.all).values().filter_map(|registry| registry.problem()).collect()
+    }
+
+    /// Returns the number of registries for whose failure records are held back.
+    pub(crate) fn holding(&self) -> usize {
+        lock(&self.all).values().filter(|registry| registry.holds_records()).count()
     }
 
     fn open(&self, address: &str) -> Result<Arc<Registry>, String> {
@@ -85,7 +91,7 @@ impl contract::Registries for Registries {
     }
 
     fn cached(&self, question: &Question) -> Option<Answer> {
-        if i32::try_from(question.id).is_err() {
+        if i32::try_from(question.id).is_err() && question.wanted != Wanted::Version {
             return Some(Answer::Unknown);
         }
         let registry = Arc::clone(lock(&self.all).get(&question.registry)?);
@@ -102,6 +108,10 @@ impl contract::Registries for Registries {
 
     fn probe(&self, registry: &str) -> Fetched {
         self.spawn(self.open(registry).map(Registry::probe))
+    }
+
+    fn is_busy(&self, registry: &str) -> bool {
+        lock(&self.all).get(registry).is_some_and(|registry| registry.is_busy())
     }
 }
 

@@ -59,6 +59,12 @@ pub trait Topics {
         self.site().map(Site::properties).unwrap_or_default()
     }
 
+    /// Returns the latest batches of some partitions of a topic.
+    #[doc(hidden)]
+    fn latest_batches(&self, topic: &str, partitions: usize) -> Vec<bytes::Bytes> {
+        self.site().map(|site| site.latest_batches(topic, partitions)).unwrap_or_default()
+    }
+
     /// Returns the name of the topic whose id has these high and low 64 bits. By default, the host is asked.
     fn name_of(&self, id: (u64, u64)) -> Option<String> {
         self.site()?.topic_name(id)

@@ -3,6 +3,7 @@
 //! Most rules do not declare that they change records, so they are tried: on made-up records, and on the topic's latest ones.
 
 mod effects;
+mod masks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ use verbatim_topics::properties::{EXACT, REWRITE, selects};
 use crate::declaration::declares_rewrites;
 use crate::forwarded::DROPS;
 use crate::in_progress::Requester;
-use crate::keys::{REGISTRY, is_watched, masked_paths};
+use crate::keys::{REGISTRY, is_watched, masked_paths, readable_paths};
 use crate::site::{Properties, Site};
 use crate::swap_error::{SwapError, TRIAL};
 use crate::topics::Topics;
@@ -110,9 +111,11 @@ impl Trial<'_> {
         let (is_declared, mut enlarges) = (declares_rewrites(self.bytes), false);
         for (keys, topics) in by_keys {
             // Without keys, a module such as `redact` changes nothing.
+            let own = Properties::from_iter(keys.iter().cloned());
             let is_declared = is_declared
                 || description.rewrites && !keys.is_empty()
-                || !masked_paths(&keys.iter().cloned().collect(), REGISTRY).is_empty();
+                || !masked_paths(&own, REGISTRY).is_empty()
+                || readable_paths(&own, REGISTRY).is_some();
 
             let subject = Subject::module(self.module).with_keys(keys);
             let mut judge = subject.judge().map_err(LoadError::Failed)?;
@@ -212,8 +215,8 @@ impl Trial<'_> {
     /// Returns recent records of a topic. If the version in service may have changed them, with these configs, leaves out those
     /// that it would not store either: a module need not understand its own results.
     fn stored(&self, topic: &str, rewritten_with: Option<&Properties>) -> Vec<Sample> {
-        let batches = self.topics.site().map(|site| site.latest_batches(topic, PARTITIONS_MAX));
-        let mut stored: Vec<Sample> = batches.iter().flatten().flat_map(samples).collect();
+        let batches = self.topics.latest_batches(topic, PARTITIONS_MAX);
+        let mut stored: Vec<Sample> = batches.iter().flat_map(samples).collect();
         if let Some((serving, properties)) = self.serving.zip(rewritten_with).filter(|_| !stored.is_empty()) {
             let keys = module_keys::read(properties, &self.names, &serving.inspect().description.name);
             if let Ok(mut judge) = Subject::module(serving).with_keys(keys).judge_of(Some(topic)) {
@@ -239,9 +242,18 @@ fn is_change(fate: &Fate) -> bool {
 fn fates(samples: impl Iterator<Item = Sample>, judge: &mut dyn Judge<Memory>) -> Vec<Fate> {
     samples
         .filter_map(|sample| {
-            Some(sample.fate(judge)).filter(|fate| sample.value.is_some() || *fate != Fate::Accepted)
+            Some(fate(&sample, judge)).filter(|fate| sample.value.is_some() || *fate != Fate::Accepted)
         })
         .collect()
+}
+
+/// Judges a record. The text of a refusal has none of its data.
+fn fate(sample: &Sample, judge: &mut dyn Judge<Memory>) -> Fate {
+    let fate = sample.fate(judge);
+    match judge.take_findings().refusal.filter(|_| matches!(fate, Fate::Refused(_))) {
+        Some(shown) => Fate::Refused(shown.split_once(": ").map_or("", |(_place, text)| text).to_owned()),
+        None => fate,
+    }
 }
 
 /// Fails if the module fails on all these records. Returns a warning if it would not have stored some of them, which may

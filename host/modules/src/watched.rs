@@ -14,9 +14,6 @@ use crate::keys::is_watched;
 use crate::site::Properties;
 use crate::{Modules, protections};
 
-/// The time after its last occurrence for which a report is a problem.
-const SHOWN_MS: i64 = 600_000;
-
 impl Modules {
     /// Returns the topics and patterns of a module with their modes and masks, and its verdicts on those that it watches.
     #[doc(hidden)]
@@ -55,13 +52,16 @@ pub(crate) fn rows(generation: &Generation, is_shown: impl Fn(&str) -> bool) -> 
 
 pub(crate) fn problems(name: &str, generation: &Generation) -> Vec<Problem> {
     let ledger = generation.ledger();
-    let recent = ledger.reports.iter().filter(|(_, last_ms)| now_ms().saturating_sub(**last_ms) < SHOWN_MS);
-    let each = recent.map(|(reported, _)| {
-        let effect = if reported.severity == Severity::Blocking { "Its producers get a retriable error" } else { "Its records are stored" };
+    let each = ledger.problems(now_ms()).map(|reported| {
+        let effect = if reported.severity == Severity::Blocking {
+            "Meanwhile its records are held back, and producers give them up after delivery.timeout.ms"
+        } else {
+            "Meanwhile the topic accepts writes"
+        };
         Problem {
             subject: format!("module {name} on topic {}", reported.topic),
             problem: reported.text.clone(),
-            remedy: format!("Correct the schema or the module's keys. {effect} meanwhile. The problem is shown for ten minutes after the last such record."),
+            remedy: format!("Correct the schema or the module's keys. {effect}. The problem ends with the first record after a change of the keys, or ten minutes after the last such record."),
         }
     });
     each.collect()

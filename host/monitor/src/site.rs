@@ -68,7 +68,10 @@ pub(crate) struct Program(pub(crate) Arc<dyn MetricsSource>);
 
 impl Site for Program {
     fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
-        out.one(&PROBLEMS, self.0.section().and_then(|section| u64::try_from(section.problems.len()).ok()))?;
+        let sections = self.0.sections();
+        let problems =
+            sections.iter().map(|section| section.problems.len() as u64).reduce(u64::saturating_add);
+        out.one(&PROBLEMS, problems)?;
         self.0.write(out)
     }
 

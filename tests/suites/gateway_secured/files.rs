@@ -6,6 +6,7 @@ use super::setup::{Running, Setup};
 use anyhow::ensure;
 use std::fs;
 use std::time::{Duration, Instant};
+use verbatim_tests::prometheus::Prometheus;
 
 /// Repeats a check until the gateway has read its folder again.
 pub(super) fn soon(check: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
@@ -23,9 +24,12 @@ pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
         invalid(running)?;
         let (file, first, second) =
             (running.login_file("new"), cluster.scram("new", "shop"), cluster.scram("new", "audit"));
+        let prometheus = Prometheus::watch(&[running.gateway.metrics_address()?])?;
         running.refuses(&first)?;
         running.reports("the folder --logins has no file new.properties")?;
         ensure!(running.gateway.metric("verbatim_gateway_missing_logins_total")? == 1);
+        prometheus.fires("UserLacksLogin")?;
+        prometheus.fires("LoginsFail")?;
         fs::write(&file, cluster.plain("shop"))?;
         soon(|| running.admits(&first, "shop"))?;
         fs::write(&file, cluster.plain("audit"))?;

@@ -8,6 +8,7 @@ use anyhow::{Context as _, ensure};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use std::fs;
 use verbatim_net::client::ClientError;
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::secured_host::Issuer;
 use verbatim_tests::wait_for;
 
@@ -78,6 +79,7 @@ fn issuer_keys(running: &Running<'_>, issuer: &Issuer, keys: &str) -> anyhow::Re
 
 fn expiry(running: &Running<'_>, file: &str) -> anyhow::Result<()> {
     let (valid, key, mut expired) = (fs::read(file)?, KeyPair::generate()?, CertificateParams::default());
+    let prometheus = Prometheus::watch(&[running.gateway.metrics_address()?])?;
     expired.not_after = date_time_ymd(2001, 1, 1);
     fs::write(file, key.serialize_pem() + &expired.self_signed(&key)?.pem())?;
     running.reports("the certificate in --listener-config has expired")?;
@@ -86,7 +88,8 @@ fn expiry(running: &Running<'_>, file: &str) -> anyhow::Result<()> {
     crate::kept::metrics::of_certificates_are_served_by(&running.gateway)?;
     ensure!(running.connect(&running.cluster.plain("shop")).is_err());
     running.reports("no TLS connection")?;
-    ensure!(running.gateway.metric("verbatim_gateway_failed_handshakes_total")? > 0);
+    prometheus.fires("HandshakesFail")?;
+    prometheus.fires("CertificateExpires")?;
     fs::write(file, valid)?;
     running.admits(&running.cluster.plain("shop"), "shop")?;
     has_no_problem(running)

@@ -12,6 +12,7 @@ use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::live::{EVERYTHING, Site};
 use verbatim_tests::migration::{Migrating, Mode, PATIENCE};
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::run::{self, Killed, Output};
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, bench, wait_for};
@@ -158,6 +159,7 @@ fn only_failure<'a>(
     let series =
         format!(r#"verbatim_gateway_failing_applications{{application="{application}",error="{error}"}}"#);
     ensure!(gateway.metric(&series)? == 1);
+    Prometheus::watch(&[gateway.metrics_address()?])?.fires("ApplicationFails")?;
     let log = gateway.logs(reason)?;
     let has_all = |line: &&str| {
         [&format!("{application} fails since its switch"), reason, command]

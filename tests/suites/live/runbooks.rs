@@ -12,6 +12,7 @@ use verbatim_tests::gateway::Timings;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Pace, Site};
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::{run, tools, wait_for};
 
 const ROLES: [(Family, &str); 3] = [
@@ -63,9 +64,12 @@ fn a_switch_that_fails_or_hangs_is_seen_and_ended() -> anyhow::Result<()> {
     site.run(|site| {
         let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &ROLES)?;
         let (page, mut judge) = (Page::read("runbooks/switch", &replacements(site)?)?, Judge::default());
+        let prometheus = Prometheus::watch(&[site.gateways[0].metrics_address()?])?;
         falls_back(site, fleet, &page)?;
+        prometheus.fires("SwitchFellBack")?;
         fleet.errors = Some(Vec::new());
-        loses_the_target(site, fleet, &page)?;
+        loses_the_target(site, fleet, &page, &prometheus)?;
+        drop(prometheus);
         // Clients wait as long as for a paused gateway.
         let Verdict { offences, .. } = ledger::close_window(site, fleet, &mut judge, Some("pause-gateway"))?;
         ensure!(offences.is_empty(), offences.join("\n"));
@@ -111,7 +115,12 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
 }
 
 /// Gives the target up, and then lets it and the command return.
-fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()> {
+fn loses_the_target(
+    site: &mut Site,
+    fleet: &mut Fleet,
+    page: &Page,
+    prometheus: &Prometheus,
+) -> anyhow::Result<()> {
     let command = site.migrate_until("announce")?;
     site.clusters.new.kafka.freeze(1, true)?;
     command.signal(Signal::CONT)?;
@@ -126,6 +135,7 @@ fn loses_the_target(site: &mut Site, fleet: &mut Fleet, page: &Page) -> anyhow::
         .lines()
         .find_map(|line| line.strip_prefix("verbatim_gateway_hold_seconds ")?.parse::<f64>().ok());
     ensure!(held > Some(1.0), metrics);
+    prometheus.fires("SwitchHangs")?;
     ensure!(gateway.get("/readyz")?.0 == 200, "a gateway that holds is not ready");
     page.section("The new cluster does not answer")?.follow()?;
     fleet.wait_for_progress().context("after the fail-over")?;

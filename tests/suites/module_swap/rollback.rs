@@ -5,6 +5,7 @@ use flawed_module::PANICS_ON_PRODUCER;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_tests::client::{Client, Response, Write};
 use verbatim_tests::exact::{TIMESTAMP_MS, order};
+use verbatim_tests::prometheus::Prometheus;
 
 use crate::metrics::get;
 
@@ -62,6 +63,7 @@ fn a_module_that_fails_in_service_is_rolled_back_without_data_loss() -> anyhow::
     }
     host.create_topic("plain", 1, &[FOREVER])?;
     let own = only(&home, &host)?["sha256"].clone();
+    let prometheus = Prometheus::watch(&[host.metrics_address()?])?;
     let writers = Writers::start(host.address())?;
     let flawed = files.write("flawed.wasm", verbatim_artifact::flawed()?)?;
     swap(&home, &host, "exact-mirroring", &flawed, &[])?.success()?;
@@ -76,6 +78,8 @@ fn a_module_that_fails_in_service_is_rolled_back_without_data_loss() -> anyhow::
     writers.wait_for_progress()?;
     writers.finish()?;
     is_reported(&home, &host, &own)?;
+    prometheus.fires("ModuleRolledBack")?;
+    prometheus.fires("ModuleFails")?;
     host.kill()?;
 
     let host = serving(&home)?;

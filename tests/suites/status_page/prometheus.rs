@@ -8,13 +8,13 @@ use regex::Regex;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::secured::make_authority;
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::run::{Killed, run};
 use verbatim_tests::{programs, tools, wait_for, workspace};
 
@@ -28,11 +28,8 @@ fn alert_rules_pass_their_tests() -> anyhow::Result<()> {
 
 #[test]
 fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
-    let (Some(prometheus), Some(promtool)) = (tools::find("prometheus")?, tools::find("promtool")?) else {
-        return Ok(());
-    };
-    let listen = [free_address()?, free_address()?, free_address()?];
-    let [of_host, of_mirror, of_prometheus] = listen.map(|address| address.to_string());
+    let addresses = [free_address()?, free_address()?];
+    let [of_host, of_mirror] = addresses.map(|address| address.to_string());
     let (source_home, home) = (Home::new()?, Home::new()?.arguments(&["--metrics-listen", &of_host]));
     let (source, host) = (source_home.start()?, home.start()?);
     fill(&source, 1)?;
@@ -49,33 +46,9 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
         &["--listen", "SSL://127.0.0.1:0", "--listener-config", &listener],
     )?;
     require_ids(&gateway, &["orders"])?;
-    let of_gateway = gateway.metrics_address()?;
-
-    let configuration = folder.path().join("prometheus.yml");
+    let prometheus = Prometheus::watch(&[addresses[0], addresses[1], gateway.metrics_address()?])?;
+    let query = |query: &str| prometheus.has_data(query);
     let rules = examples().join("alerts.yml");
-    fs::write(
-        &configuration,
-        format!(
-            "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\nrule_files: ['{}']\nscrape_configs:\n  \
-             - job_name: verbatim\n    static_configs: [{{ targets: ['{of_host}', '{of_mirror}', '{of_gateway}'] }}]\n",
-            rules.display()
-        ),
-    )?;
-    let mut server = Command::new(prometheus.program());
-    server.arg(format!("--config.file={}", configuration.display()));
-    server.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
-    server.arg(format!("--web.listen-address={of_prometheus}"));
-    let _server = start(&mut server)?;
-
-    let url = format!("http://{of_prometheus}");
-    let query = |query: &str| -> anyhow::Result<bool> {
-        let asked = ["query", "instant", "--format=json", &url, query];
-        let response = run(Command::new(promtool.program()).args(asked), b"")?;
-        Ok(response.status.success() && response.stdout.trim() != "[]")
-    };
-    wait_for("data of all three", PATIENCE, || {
-        Ok(query("count(up == 1) == 3 and count(rate(verbatim_mirror_bytes_total[1m])) > 0")?.then_some(()))
-    })?;
     let dashboard: Value =
         serde_json::from_str(&fs::read_to_string(examples().join("grafana-dashboard.json"))?)?;
     let mut queries = metrics_in(&fs::read_to_string(rules)?)?;
@@ -85,8 +58,7 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
         let one = one.replace("$__rate_interval", "1m").replace("$job", ".*");
         wait_for(&format!("data for {one}"), PATIENCE, || Ok(query(&one)?.then_some(())))?;
     }
-    let address: SocketAddr = of_mirror.parse()?;
-    let status = status(address)?;
+    let status = status(addresses[1])?;
     ensure!(status.pointer("/mirrors/0/totals/percent") == Some(&100.into()), "{status}");
     Ok(())
 }

@@ -20,6 +20,7 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::protocol::Request;
 use verbatim_tests::migration::live::{Pipeline, Plain};
 use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
+use verbatim_tests::prometheus::Prometheus;
 use verbatim_tests::run::Output;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, bench, programs, wait_for, workspace};
@@ -311,6 +312,7 @@ impl Test {
 
     /// Runs the command of the alert as it is printed.
     fn a_transaction_waits_for_its_topic(&self) -> anyhow::Result<()> {
+        let prometheus = Prometheus::watch(&[self.site.gateway.metrics_address()?])?;
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 self.write(
@@ -323,7 +325,7 @@ impl Test {
                 let page = self.site.gateway.get("/status.json")?.1;
                 Ok(page.split('`').find(|part| part.starts_with("verbatim migrate")).map(str::to_owned))
             })?;
-            ensure!(self.site.gateway.metric("verbatim_gateway_misplaced_requests_total")? > 0);
+            prometheus.fires("ApplicationAtWrongCluster")?;
             run_shell(&format!("{command} --yes"))?.success()?;
             writer.join().ok().context("a panic")??.success()
         })?;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::mask::annotation::Annotation;
+
 /// The encoding of a value. Each but `Null` and `Empty` takes at least one byte, which limits the loops of a walk.
 #[derive(Clone)]
 #[repr(u8)]
@@ -38,16 +40,20 @@ pub(super) enum Logical {
     BigDecimal,
     /// A time of day, in units of which a second has this many.
     Time(u32),
+    /// An index into [`Layout::annotations`].
+    Annotated(u32),
 }
 
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
+    pub(super) tags: Vec<String>,
     pub(super) encoding: Type,
 }
 
 pub(super) struct Record {
     pub(super) name: String,
+    pub(super) tags: Vec<String>,
     /// Those that are not empty.
     pub(super) fields: Vec<Field>,
 }
@@ -57,6 +63,7 @@ pub(super) struct Layout {
     /// The name that serializers use for the subject: one for each branch of a union, or else one.
     pub(super) names: Vec<String>,
     pub(super) records: Vec<Record>,
+    pub(super) annotations: Vec<Annotation>,
     /// An upper estimate of its bytes.
     pub(super) weight: usize,
 }

@@ -6,6 +6,8 @@ use serde_json::Value;
 use verbatim_kit::registry;
 
 use super::layout::{Field, Layout, Logical, Record, Type};
+use crate::mask::annotation::Annotation;
+use crate::mask::shape::tags;
 use crate::tokens::tokens;
 use crate::wire::MAX_NAME_BYTES;
 
@@ -18,7 +20,8 @@ pub(super) fn parse(source: &registry::Schema) -> Result<Layout, String> {
         root = parser.schema(&schema, "").map_err(|flaw| format!("is not valid Avro: {flaw}"))?;
         parser.weight += 16 * text.len();
     }
-    Ok(Layout { root: root.0, names: root.1, records: parser.records, weight: parser.weight })
+    let Parser { records, annotations, weight, .. } = parser;
+    Ok(Layout { root: root.0, names: root.1, records, annotations, weight })
 }
 
 /// A type with its name or, for a union, the names of its branches.
@@ -28,6 +31,7 @@ type Parsed = Result<(Type, Vec<String>), String>;
 struct Parser {
     named: BTreeMap<String, Type>,
     records: Vec<Record>,
+    annotations: Vec<Annotation>,
     weight: usize,
 }
 
@@ -49,7 +53,8 @@ impl Parser {
             "float" => Type::Float,
             "double" => Type::Double,
             "bytes" => Type::Bytes(logical),
-            "string" => Type::String(logical),
+            "string" if logical == Logical::Uuid => Type::String(logical),
+            "string" => Type::String(self.annotated(schema).unwrap_or(Logical::None)),
             "array" if schema.is_object() => Type::Array(inner("items")?),
             "map" if schema.is_object() => Type::Map(inner("values")?),
             "record" | "error" | "enum" | "fixed" if schema.is_object() => {
@@ -58,6 +63,12 @@ impl Parser {
             name => return self.resolve(name, namespace),
         };
         Ok((encoding, vec![kind.to_owned()]))
+    }
+
+    fn annotated(&mut self, schema: &Value) -> Option<Logical> {
+        let index = u32::try_from(self.annotations.len()).ok()?;
+        self.annotations.push(*Annotation::of(schema)?);
+        Some(Logical::Annotated(index))
     }
 
     fn union(&mut self, branches: &[Value], namespace: &str) -> Parsed {
@@ -90,17 +101,18 @@ impl Parser {
                 0 => Type::Empty,
                 size => Type::Fixed(size, logical(schema).unwrap_or(Logical::None)),
             },
-            _ => self.record(&name, attribute(schema, "fields", Value::as_array)?)?,
+            _ => self.record(&name, schema)?,
         };
         self.weight += 2 * name.len();
         self.named.insert(name.clone(), encoding.clone());
         Ok((encoding, vec![name]))
     }
 
-    fn record(&mut self, name: &str, declared: &[Value]) -> Result<Type, String> {
+    fn record(&mut self, name: &str, schema: &Value) -> Result<Type, String> {
+        let declared = attribute(schema, "fields", Value::as_array)?;
         // Its fields can refer to it.
         let index = self.records.len();
-        self.records.push(Record { name: name.to_owned(), fields: Vec::new() });
+        self.records.push(Record { name: name.to_owned(), tags: tags(schema), fields: Vec::new() });
         self.named.insert(name.to_owned(), Type::Record(index));
         let (namespace, _) = name.rsplit_once('.').unwrap_or_default();
         let mut encoding = Type::Empty;
@@ -108,6 +120,7 @@ impl Parser {
             let field = Field {
                 name: limited(attribute(field, "name", Value::as_str)?)?.to_owned(),
                 aliases: field.get("aliases").and_then(Value::as_array).map_or(Vec::new(), |all| texts(all)),
+                tags: field_tags(field),
                 encoding: self.schema(attribute(field, "type", Some)?, namespace)?.0,
             };
             if let Some(record) = self.records.get_mut(index).filter(|_| !field.encoding.is_empty()) {
@@ -121,6 +134,13 @@ impl Parser {
 
 fn attribute<'a, T>(schema: &'a Value, name: &str, read: fn(&'a Value) -> Option<T>) -> Result<T, String> {
     schema.get(name).and_then(read).ok_or_else(|| format!("`{name}` is missing or has a wrong type"))
+}
+
+/// Returns the tags of a field, also if they are written at its type or at a branch of that.
+fn field_tags(field: &Value) -> Vec<String> {
+    let types =
+        field.get("type").map(|kind| kind.as_array().map_or(std::slice::from_ref(kind), Vec::as_slice));
+    types.into_iter().flatten().chain([field]).flat_map(tags).collect()
 }
 
 fn texts(list: &[Value]) -> Vec<String> {

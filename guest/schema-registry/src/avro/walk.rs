@@ -21,7 +21,12 @@ pub(super) fn walk<'a>(
 ) -> Result<(), Fault> {
     let mut walk = Walk { layout, reader: Reader(data), len: data.len(), empty_items: 0, actions, output };
     // The serializers write these without a length.
-    if !matches!(layout.root, Type::Bytes(_)) {
+    if let (Type::Bytes(_), Some(Action::Replace(bytes))) = (&layout.root, actions.first()) {
+        let mut content = Reader(bytes);
+        content.varint()?;
+        walk.reader.0 = &[];
+        walk.replace(data.len(), content.0);
+    } else if !matches!(layout.root, Type::Bytes(_)) {
         walk.masked(&layout.root, 0, 0)?;
         require(walk.reader.0.is_empty(), "bytes follow the end of the data")?;
     }

@@ -37,7 +37,7 @@ impl<'a> Candidates<'a> {
             Replacement::Null => vec![Value::Null],
             Replacement::Literal(text) => vec![json!(text)],
             Replacement::Text(text) => text.parse().into_iter().chain([json!(text)]).collect(),
-            Replacement::Auto | Replacement::Off => return self.automatic(nodes, 0),
+            Replacement::Auto => return self.automatic(nodes, 0),
         };
         self.fitting(nodes, values.iter().map(Value::to_string).collect())
     }
@@ -46,8 +46,10 @@ impl<'a> Candidates<'a> {
         let (all, types) = (self.shape.with_branches(nodes), self.types);
         let schemas = || all.iter().filter_map(|node| types.0.get(*node)).map(|subschema| &subschema.own);
         let plain = [json!(STARS), json!(0), json!(false), json!([]), json!({})];
-        let values =
-            schemas().filter_map(samples::formatted).chain(plain).chain(schemas().flat_map(samples::others));
+        // Consumers parse such a string even if nothing validates it.
+        let annotations = all.iter().filter_map(|node| self.shape.nodes.get(*node)?.annotation.as_ref());
+        let parsable = annotations.filter_map(|annotation| annotation.sample.as_deref()).map(Value::from);
+        let values = parsable.chain(plain).chain(schemas().flat_map(samples::of));
         let mut texts: Vec<String> =
             values.filter(|value| !value.is_null()).map(|value| value.to_string()).collect();
         if depth < MAX_DEPTH {
@@ -61,9 +63,23 @@ impl<'a> Candidates<'a> {
                 let item = self.part(self.shape.parts(&all, |label| *label == Label::Items), depth + 1);
                 let item = item.filter(|item| item.len() * len <= MAX_BYTES);
                 texts.extend(item.map(|item| format!("[{}]", vec![item; len].join(","))));
+                if schemas().any(|schema| schema.get("uniqueItems").is_some()) {
+                    texts.extend(self.distinct_items(&all, len));
+                }
             }
         }
         self.fitting(nodes, texts)
+    }
+
+    /// Returns an array of strings, numbers or symbols that differ.
+    fn distinct_items(&mut self, all: &[usize], len: usize) -> Option<String> {
+        let nodes = self.shape.parts(all, |label| *label == Label::Items);
+        let numbered = (1..=len).flat_map(|number| [json!(format!("{STARS}{number}")), json!(number)]);
+        let mut items = self.fitting(&nodes, numbered.map(|value| value.to_string()).collect());
+        if items.len() < len {
+            items = self.automatic(&nodes, MAX_DEPTH);
+        }
+        Some(format!("[{}]", items.get(..len)?.join(",")))
     }
 
     /// Returns an object with only the members that a group of nodes requires. Any node of the field may declare them.

@@ -18,7 +18,6 @@ use verbatim_kit::registry;
 pub(crate) use self::plan::Plan;
 use self::source::Source;
 pub(crate) use self::types::Types;
-use crate::mask::keys::Set;
 use crate::wire::{MAX_NAME_BYTES, Root};
 
 /// Checking a value can take up to 100 times the memory of its text.
@@ -67,34 +66,34 @@ impl Json {
         self.schema.validate(&json)
     }
 
-    /// Appends the masked data, which is valid if the original is. Otherwise, returns the masks that may be at fault.
+    /// Appends the masked data, which is valid if the original is. Otherwise, returns the paths that may be at fault.
     pub(crate) fn mask(
         &self,
         plan: &Plan,
         must_be_valid: bool,
         data: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<Set, String> {
+    ) -> Result<Vec<String>, String> {
         let was_valid = match self.validate(data) {
             Err(error) if must_be_valid => return Err(error),
             checked => checked.is_ok(),
         };
-        let (start, mut rank) = (out.len(), 0);
-        loop {
+        let start = out.len();
+        for rank in 0..MAX_ATTEMPTS {
             out.truncate(start);
             let attempt = plan.apply(data, rank, out).or(Err("cannot be masked, because it is not JSON"))?;
             let masked = out.get(start..).unwrap_or_default();
-            if attempt.unfit != 0 || !was_valid || masked == data || self.validate(masked).is_ok() {
-                return Ok(attempt.unfit);
+            if !attempt.is_unfit && (!was_valid || masked == data || self.validate(masked).is_ok()) {
+                return Ok(Vec::new());
             }
-            if masked.len() > MAX_BYTES {
+            if !attempt.is_unfit && masked.len() > MAX_BYTES {
                 return Err(format!("has more than {MAX_BYTES} bytes of JSON once it is masked"));
             }
-            rank += 1;
-            if !attempt.has_next || rank == MAX_ATTEMPTS {
-                return Ok(attempt.used);
+            if attempt.is_unfit || !attempt.has_next {
+                break;
             }
         }
+        Ok(plan.culprits(data))
     }
 }
 

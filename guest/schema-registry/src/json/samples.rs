@@ -3,31 +3,13 @@
 use regex_syntax::hir::{Class, Hir, HirKind};
 use serde_json::{Value, json};
 
-use crate::mask::keys::{NIL_UUID, STARS};
+use crate::mask::keys::STARS;
 
 /// The limit for the length of a proposed string.
 const MAX_LEN: usize = 1024;
 
-/// Returns a value of the `format`. Consumers parse it even if nothing validates it.
-pub(super) fn formatted(schema: &Value) -> Option<Value> {
-    Some(Value::from(match schema.get("format")?.as_str()? {
-        "date-time" => "1970-01-01T00:00:00Z",
-        "date" => "1970-01-01",
-        "time" => "00:00:00Z",
-        "duration" => "PT0S",
-        "email" | "idn-email" => "masked@example.com",
-        "hostname" | "idn-hostname" => "example.com",
-        "ipv4" => "0.0.0.0",
-        "ipv6" => "::",
-        "iri" | "uri" | "url" => "https://example.com/",
-        "uuid" => NIL_UUID,
-        "byte" => "AA==",
-        _ => return None,
-    }))
-}
-
-/// Returns further values, the plainest first.
-pub(super) fn others(schema: &Value) -> Vec<Value> {
+/// Returns values that may fit, the plainest first.
+pub(super) fn of(schema: &Value) -> Vec<Value> {
     let listed = |keyword| schema.get(keyword).and_then(Value::as_array).into_iter().flatten().take(3);
     let given = schema
         .get("const")

@@ -9,11 +9,22 @@ use verbatim_kit::registry;
 
 use super::depth::subschemas;
 use super::source;
-use crate::mask::shape::{Content, Label, Node, Shape};
+use crate::mask::annotation::Annotation;
+use crate::mask::shape::{Content, Field, Label, Node, Shape, tags};
 
 /// The keywords without subschemas that help to find a replacement, besides those for bounds.
-const OWN: [&str; 9] =
-    ["const", "default", "enum", "examples", "format", "multipleOf", "pattern", "required", "type"];
+const OWN: [&str; 10] = [
+    "const",
+    "default",
+    "enum",
+    "examples",
+    "format",
+    "multipleOf",
+    "pattern",
+    "required",
+    "type",
+    "uniqueItems",
+];
 
 /// The subschema of each node of a shape.
 pub(crate) struct Types(pub(super) Vec<Subschema>);
@@ -29,12 +40,13 @@ pub(super) struct Subschema {
 impl Types {
     /// Fills an empty shape.
     pub(crate) fn new(schema: &registry::Schema, shape: &mut Shape) -> Result<Self, String> {
+        shape.hides_branches = true;
         let (_, types) = source::read(schema, |root, resolver, draft| {
             let (mut found, mut types) = (Found::default(), Vec::new());
             found.number((root, resolver, draft));
             while let Some(located) = found.all.get(types.len()).cloned() {
                 let (node, subschema) = found.describe(located);
-                shape.0.push(node);
+                shape.nodes.push(node);
                 types.push(subschema);
             }
             types
@@ -96,7 +108,7 @@ impl<'a> Found<'a> {
                         value.as_object().into_iter().flatten().filter(|(_, inner)| **inner != false)
                     {
                         edges.push((
-                            Label::Field(vec![name.clone()], None),
+                            Label::Field(Field { name: name.clone(), ..Field::default() }),
                             self.inner(inner, &resolver, draft),
                         ));
                     }
@@ -111,22 +123,47 @@ impl<'a> Found<'a> {
         }
         edges.extend(choices.iter().flatten().map(|node| (Label::Branch, *node)));
         let name = schema.get("title").and_then(Value::as_str).map(str::to_owned);
-        (Node { name, edges, content: content(schema) }, Subschema { own: own.into(), draft, choices })
+        let node = Node {
+            name,
+            edges,
+            content: content(schema),
+            tags: tags(schema),
+            annotation: annotation(schema),
+            has_keys: false,
+        };
+        (node, Subschema { own: own.into(), draft, choices })
     }
+}
+
+fn annotation(schema: &Value) -> Option<Box<Annotation>> {
+    // This is how Pydantic declares a decimal.
+    let is_decimal = schema.get("anyOf").and_then(Value::as_array).is_some_and(|branches| {
+        branches.starts_with(&[json!({"type": "number"}), json!({"type": "string"})])
+    });
+    if is_decimal {
+        return Annotation::of(&json!({"format": "decimal"}));
+    }
+    Annotation::of(schema)
+        .filter(|annotation| annotation.sample.is_some() || content(schema) >= Content::Text)
 }
 
 fn content(schema: &Value) -> Content {
     let kinds =
         schema.get("type").map(|kind| kind.as_array().map_or(std::slice::from_ref(kind), Vec::as_slice));
-    let is_only =
-        |name: &str| kinds.is_some_and(|kinds| kinds.iter().all(|kind| kind == name || kind == "null"));
+    let is_only = |names: &[&str]| {
+        kinds.is_some_and(|kinds| {
+            kinds.iter().all(|kind| kind == "null" || names.iter().any(|name| kind == name))
+        })
+    };
     let declares_no_fields = schema.get("properties") == Some(&json!({}));
-    if is_only("null")
-        || declares_no_fields && schema.get("additionalProperties") == Some(&Value::Bool(false))
-    {
+    if is_only(&[]) || declares_no_fields && schema.get("additionalProperties") == Some(&Value::Bool(false)) {
         Content::Nothing
-    } else if is_only("boolean") || schema.get("enum").or(schema.get("const")).is_some() {
+    } else if is_only(&["boolean"]) || schema.get("enum").or(schema.get("const")).is_some() {
         Content::Choice
+    } else if is_only(&["boolean", "integer", "number"]) {
+        Content::Number
+    } else if kinds.is_some_and(|kinds| kinds.iter().any(|kind| kind == "string" || kind == "array")) {
+        Content::Text
     } else {
         Content::Anything
     }

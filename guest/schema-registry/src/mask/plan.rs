@@ -1,8 +1,9 @@
-//! What happens to each part of a binary record. A type has an action for each position at which it is used.
+//! What happens to each part of a binary record. A type has an action for each way on which it is reached.
 
 use std::collections::BTreeSet;
 
-use super::keys::{Masks, Position, Replacement, Set};
+use super::keys::Replacement;
+use super::selector::{At, Selector};
 use super::shape::{Label, Shape};
 use super::states::{States, TOO_LARGE};
 
@@ -10,9 +11,6 @@ use super::states::{States, TOO_LARGE};
 pub(crate) const KEEP: usize = usize::MAX;
 /// The limit for all replacements together.
 pub(crate) const MAX_REPLACED_BYTES: usize = 4 << 20;
-
-/// Unknown fields of Protobuf that were masked in an earlier version, by their messages and numbers.
-pub(crate) type Retired = BTreeSet<(usize, u32)>;
 
 /// How a format masks a value of some type.
 pub(crate) enum Masked {
@@ -35,17 +33,18 @@ pub(crate) struct Parts {
     pub(crate) edges: Vec<usize>,
     /// Those for the entries of a map that a path names.
     named: Vec<(String, usize)>,
-    /// Whether the whole value is masked.
-    pub(crate) is_masked: bool,
+    /// Whether all unknown fields of Protobuf are removed, or else the numbers of those that are masked in another version.
+    removes_unknown: bool,
+    masked_numbers: Vec<u32>,
 }
 
 /// What planning has found out.
 #[derive(Default)]
 pub(crate) struct Summary {
-    /// The masks whose fields the schema has.
-    pub(crate) matched: Set,
-    /// The masks whose replacements do not fit. With any of them, the plan must not be used.
-    pub(crate) unfit: Set,
+    /// The paths whose replacements do not fit. With any of them, the plan must not be used.
+    pub(crate) unfit: BTreeSet<String>,
+    /// The paths without a replacement that hold back only the records which have them.
+    pub(crate) lacking: BTreeSet<String>,
     /// An estimate of the plan's bytes.
     pub(crate) weight: usize,
 }
@@ -53,17 +52,6 @@ pub(crate) struct Summary {
 pub(crate) struct Plan {
     /// The first is that for the whole value.
     pub(crate) actions: Vec<Action>,
-    pub(crate) retired: Retired,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct State {
-    node: usize,
-    at: Position,
-    /// The masks of a value around this one.
-    outer: Set,
-    /// Whether it is masked only because any map could have an entry for `$..name`.
-    is_guess: bool,
 }
 
 impl Parts {
@@ -75,63 +63,70 @@ impl Parts {
     pub(crate) fn entry(&self, key: &[u8]) -> usize {
         self.named.iter().find(|(name, _)| name.as_bytes() == key).map_or(self.edge(0), |(_, action)| *action)
     }
+
+    /// Returns true if a field with this number is removed, although the schema does not have it.
+    pub(crate) fn removes(&self, number: u32) -> bool {
+        self.removes_unknown || self.masked_numbers.contains(&number)
+    }
 }
 
 impl Plan {
     pub(crate) fn new(
         shape: &Shape,
         root: usize,
-        masks: &Masks,
-        retired: Retired,
+        selector: &Selector<'_>,
         replace: Replace<'_>,
     ) -> Result<(Self, Summary), String> {
-        let mut states =
-            States::new(State { node: root, at: masks.top(masks.active), outer: 0, is_guess: false });
-        let (mut actions, mut summary) = (Vec::new(), Summary::default());
-        while let Some(mut state) = states.visit()? {
-            summary.matched |= if state.is_guess { 0 } else { state.at.ended };
-            let mut masked = None;
-            if let Some((bit, mask)) = masks.each(state.outer).chain(masks.each(state.at.ended)).next() {
-                // A map of another type must not stop the topic.
-                let fallback = || replace(state.node, &Replacement::Auto).filter(|_| state.is_guess);
-                masked = replace(state.node, &mask.replacement).or_else(fallback);
-                summary.unfit |= if masked.is_none() { bit } else { 0 };
-                state.outer = bit;
-            }
-            let mut number = |part: State| {
-                let is_searched =
-                    (part.at.open != 0 || !retired.is_empty()) && !shape.edges(part.node).is_empty();
-                if is_searched || part.outer | part.at.ended != 0 { states.number(part) } else { KEEP }
-            };
+        let mut states = States::new((root, selector.top()));
+        let mut actions = Vec::new();
+        let mut summary = Summary::default();
+        while let Some((node, at)) = states.visit()? {
+            let cover = selector.cover(&at, selector.within(shape, &[node]));
+            let masked = cover.and_then(|cover| {
+                let masked = selector.replacements(cover).into_iter().find_map(|one| replace(node, one));
+                let name = cover.mask().map_or("PATH", |mask| selector.masks.name(mask));
+                summary.unfit.extend(masked.is_none().then(|| name.to_owned()));
+                masked
+            });
             actions.push(match masked {
                 Some(Masked::Bytes(bytes)) => {
-                    summary.matched |= state.at.open & !masks.anywhere;
                     summary.weight += bytes.len();
                     Action::Replace(bytes)
                 }
-                _ => Action::Descend(state.parts(shape, masks, &mut number)),
+                _ => {
+                    let mut parts = parts(shape, node, &at.covered(cover), selector, &mut states);
+                    parts.removes_unknown = cover.is_some() || selector.is_unlisted(&at);
+                    Action::Descend(parts)
+                }
             });
             if summary.weight > MAX_REPLACED_BYTES {
                 return Err(TOO_LARGE.to_owned());
             }
         }
         summary.weight += states.weight();
-        Ok((Self { actions, retired }, summary))
+        Ok((Self { actions }, summary))
     }
 }
 
-impl State {
-    fn parts(self, shape: &Shape, masks: &Masks, number: &mut dyn FnMut(Self) -> usize) -> Parts {
-        let mut parts = Parts { is_masked: self.outer != 0, ..Parts::default() };
-        for &(ref label, node) in shape.edges(self.node) {
-            let at = if *label == Label::Branch { self.at } else { masks.step(self.at, label.names()) };
-            parts.edges.push(number(Self { node, at, ..self }));
-            for name in masks.names(self.at).filter(|_| *label == Label::Values) {
-                let at = masks.step(self.at, &[name]);
-                let is_guess = at.ended != 0 && at.ended & !masks.anywhere == 0;
-                parts.named.push((name.to_owned(), number(Self { node, at, is_guess, ..self })));
-            }
+fn parts(
+    shape: &Shape,
+    node: usize,
+    at: &At,
+    selector: &Selector<'_>,
+    states: &mut States<(usize, At)>,
+) -> Parts {
+    let mut number = |part: usize, at: At| {
+        // An empty message may still have unknown fields.
+        let has_parts = !shape.edges(part).is_empty() || shape.name(part).is_some();
+        if selector.keeps(&at, has_parts) { KEEP } else { states.number((part, at)) }
+    };
+    let mut parts = Parts { masked_numbers: selector.masked_numbers(at), ..Parts::default() };
+    for (label, part) in shape.edges(node) {
+        parts.edges.push(number(*part, selector.step(at, node, label)));
+        if *label == Label::Values {
+            let names = selector.entry_names(at).into_iter();
+            parts.named.extend(names.map(|name| (name.to_owned(), number(*part, selector.entry(at, name)))));
         }
-        parts
     }
+    parts
 }

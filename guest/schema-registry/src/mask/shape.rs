@@ -3,17 +3,28 @@
 use std::collections::BTreeSet;
 
 use field_paths::{Path, Step};
+use serde_json::Value;
+
+use super::annotation::Annotation;
 
 /// How a type contains another one.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Label {
-    /// A field with its name and then its aliases. In Protobuf, it has a number.
-    Field(Vec<String>, Option<u32>),
+    Field(Field),
     Items,
     /// The values of a map, which a path can also select by their names.
     Values,
     /// Another type of the same value, such as a branch of a union.
     Branch,
+}
+
+#[derive(Default, PartialEq, Eq)]
+pub(crate) struct Field {
+    pub(crate) name: String,
+    pub(crate) aliases: Vec<String>,
+    /// Only Protobuf has it.
+    pub(crate) number: Option<u32>,
+    pub(crate) tags: Vec<String>,
 }
 
 /// What a value without parts can hold.
@@ -23,6 +34,10 @@ pub(crate) enum Content {
     Nothing,
     /// A boolean or an enum.
     Choice,
+    Number,
+    /// A string or bytes.
+    Text,
+    /// JSON whose schema says nothing about it.
     Anything,
 }
 
@@ -32,44 +47,71 @@ pub(crate) struct Node {
     pub(crate) name: Option<String>,
     pub(crate) edges: Vec<(Label, usize)>,
     pub(crate) content: Content,
+    pub(crate) tags: Vec<String>,
+    pub(crate) annotation: Option<Box<Annotation>>,
+    /// Whether its items have keys that no path can name, as in a map of Protobuf with integer keys.
+    pub(crate) has_keys: bool,
 }
 
-/// Node 0 is the whole value or, in Protobuf, the first message.
 #[derive(Default)]
-pub(crate) struct Shape(pub(crate) Vec<Node>);
+pub(crate) struct Shape {
+    /// Node 0 is the whole value or, in Protobuf, the first message.
+    pub(crate) nodes: Vec<Node>,
+    /// The messages of a Protobuf file that are no part of another. Other formats have none.
+    pub(crate) outermost: Vec<usize>,
+    /// True for JSON, whose records do not say which branch of a union they have.
+    pub(crate) hides_branches: bool,
+}
+
+/// The packages whose records stand for one plain value, such as a time. Two uses of them have nothing to do with each other.
+const PLAIN_PACKAGES: [&str; 4] =
+    ["confluent.type.", "google.protobuf.", "google.type.", "io.debezium.data."];
+
+/// Returns the tags of a field or type in Avro or JSON Schema.
+pub(crate) fn tags(schema: &Value) -> Vec<String> {
+    let given = schema
+        .get("confluent:tags")
+        .map(|tags| tags.as_array().map_or(std::slice::from_ref(tags), Vec::as_slice));
+    given.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
 
 impl Label {
-    pub(crate) fn names(&self) -> &[String] {
-        if let Self::Field(names, _) = self { names } else { &[] }
+    pub(crate) fn field(&self) -> Option<&Field> {
+        if let Self::Field(field) = self { Some(field) } else { None }
     }
 }
 
 impl Shape {
     pub(crate) fn edges(&self, node: usize) -> &[(Label, usize)] {
-        self.0.get(node).map_or(&[], |node| &node.edges)
+        self.nodes.get(node).map_or(&[], |node| &node.edges)
     }
 
     pub(crate) fn name(&self, node: usize) -> Option<&str> {
-        self.0.get(node)?.name.as_deref()
+        self.nodes.get(node)?.name.as_deref()
     }
 
-    /// Returns node 0, and the named types that are no part of another.
-    pub(crate) fn outermost(&self) -> Vec<usize> {
-        let parts = BTreeSet::from_iter(self.0.iter().flat_map(|node| &node.edges).map(|(_, part)| *part));
-        (0..self.0.len())
-            .filter(|node| *node == 0 || self.name(*node).is_some() && !parts.contains(node))
-            .collect()
+    pub(crate) fn tags(&self, node: usize) -> &[String] {
+        self.nodes.get(node).map_or(&[], |node| &node.tags)
     }
 
     /// Returns these nodes and all their branches.
     pub(crate) fn with_branches(&self, nodes: &[usize]) -> Vec<usize> {
-        let (mut found, mut pending) = (BTreeSet::new(), nodes.to_vec());
+        if matches!(nodes, [only] if self.edges(*only).is_empty()) {
+            return nodes.to_vec();
+        }
+        let mut found = BTreeSet::new();
+        let mut pending = nodes.to_vec();
         while let Some(node) = pending.pop() {
             if found.insert(node) {
                 pending.extend(self.parts(&[node], |label| *label == Label::Branch));
             }
         }
         found.into_iter().collect()
+    }
+
+    /// Returns all types that a value of this one can have.
+    pub(crate) fn alternatives(&self, node: usize) -> impl Iterator<Item = &Node> {
+        self.with_branches(&[node]).into_iter().filter_map(|node| self.nodes.get(node))
     }
 
     /// Returns the targets of the selected edges of these nodes.
@@ -80,13 +122,19 @@ impl Shape {
 
     /// Returns the types of the fields with this name or alias.
     pub(crate) fn fields(&self, nodes: &[usize], name: &str) -> Vec<usize> {
-        self.parts(nodes, |label| label.names().iter().any(|known| known == name))
+        let is_named = |field: &Field| field.name == name || field.aliases.iter().any(|alias| alias == name);
+        self.parts(nodes, |label| label.field().is_some_and(is_named))
     }
 
     /// Returns the most that a value of these types can hold outside of its parts.
     pub(crate) fn content(&self, nodes: &[usize]) -> Content {
-        let all = self.with_branches(nodes).into_iter().filter_map(|node| self.0.get(node));
-        all.filter(|node| node.edges.is_empty()).map(|node| node.content).max().unwrap_or_default()
+        let all = self.with_branches(nodes).into_iter().filter_map(|node| self.nodes.get(node));
+        let contents = all.filter(|node| node.edges.is_empty()).map(|node| node.content);
+        // Beside an object, a subschema without a type only constrains that object.
+        contents
+            .filter(|content| *content != Content::Anything || !self.has_parts(nodes))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns true if every record on the way has the field of this path, and that has no parts. Then nothing can have moved.
@@ -100,6 +148,8 @@ impl Shape {
                     Step::Member(name) if !all.is_empty() => {
                         next.extend(Some(self.fields(&[node], name)).filter(|found| !found.is_empty())?);
                     }
+                    // The record may have had more fields.
+                    Step::Each if self.is_record(node) => return None,
                     _ => next.extend(all),
                 }
             }
@@ -113,5 +163,33 @@ impl Shape {
 
     pub(crate) fn has_parts(&self, nodes: &[usize]) -> bool {
         !self.parts(&self.with_branches(nodes), |label| *label != Label::Branch).is_empty()
+    }
+
+    /// Returns the types that have a field with one of these names at any depth, outside of maps.
+    pub(crate) fn leading_to(&self, names: &[&str]) -> BTreeSet<usize> {
+        let mut users = vec![Vec::new(); self.nodes.len()];
+        let mut pending = Vec::new();
+        for (number, node) in self.nodes.iter().enumerate().filter(|(_, node)| !node.has_keys) {
+            for (label, part) in node.edges.iter().filter(|(label, _)| *label != Label::Values) {
+                users.get_mut(*part).into_iter().for_each(|users| users.push(number));
+                pending.extend(label.field().filter(|field| names.contains(&&*field.name)).map(|_| number));
+            }
+        }
+        let mut found = BTreeSet::new();
+        while let Some(node) = pending.pop() {
+            found.insert(node);
+            pending.extend(users.get_mut(node).map(std::mem::take).unwrap_or_default());
+        }
+        found
+    }
+
+    /// Returns true for a record that the schema's author has defined.
+    pub(crate) fn is_own_record(&self, node: usize) -> bool {
+        let name = self.name(node).unwrap_or_default().trim_start_matches('.');
+        self.is_record(node) && !PLAIN_PACKAGES.iter().any(|package| name.starts_with(package))
+    }
+
+    pub(crate) fn is_record(&self, node: usize) -> bool {
+        self.edges(node).iter().any(|(label, _)| label.field().is_some())
     }
 }

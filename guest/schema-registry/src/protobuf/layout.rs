@@ -1,6 +1,6 @@
 //! The encoding that descriptors prescribe, with all names resolved. Options and services do not affect it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -99,6 +99,15 @@ impl Layout {
 
     pub(super) fn fields(&self, message: usize) -> &[Field] {
         self.messages.get(message).map_or(&[], |message| &message.fields)
+    }
+
+    /// Returns the messages at the top level that are no part of another or, if all are, the first.
+    pub(super) fn outermost(&self) -> Vec<usize> {
+        let parts =
+            |outer| self.fields(outer).iter().filter_map(Field::message).filter(move |inner| *inner != outer);
+        let parts: BTreeSet<usize> = (0..self.messages.len()).flat_map(parts).collect();
+        let all = Vec::from_iter(self.top.iter().copied().filter(|index| !parts.contains(index)));
+        if all.is_empty() { self.top.first().copied().into_iter().collect() } else { all }
     }
 
     /// Returns the key and the value if the field is a map.

@@ -6,14 +6,13 @@ mod lenient;
 mod replacement;
 mod rewrite;
 mod select;
+mod tags;
 mod types;
 mod walk;
 
-use std::collections::BTreeSet;
-
 use verbatim_kit::registry;
 
-use self::layout::{Field, Layout, Message};
+use self::layout::{Layout, Message};
 use self::rewrite::Rewrite;
 pub(crate) use self::types::Types;
 use crate::frame::Frame;
@@ -43,11 +42,8 @@ impl Protobuf {
 
     /// Returns the first message, and those at the top level that are not part of another.
     pub(crate) fn roots(&self) -> Vec<Root<'_>> {
-        let parts = |outer| {
-            self.0.fields(outer).iter().filter_map(Field::message).filter(move |inner| *inner != outer)
-        };
-        let parts: BTreeSet<usize> = (0..self.0.messages.len()).flat_map(parts).collect();
-        let roots = self.0.top.iter().filter(|index| **index == 0 || !parts.contains(index));
+        let outermost = self.0.outermost();
+        let roots = self.0.top.iter().filter(|index| **index == 0 || outermost.contains(index));
         roots.take(MAX_ROOTS).map(|index| self.root(*index)).collect()
     }
 

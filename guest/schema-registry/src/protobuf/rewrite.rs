@@ -30,8 +30,8 @@ impl Rewrite<'_> {
     /// Applies the action with this number to the fields of a message.
     pub(super) fn message(&mut self, message: usize, action: usize, data: &[u8]) -> Result<(), Fault> {
         match self.plan.actions.get(action) {
-            Some(Action::Descend(parts)) => self.fields(message, &parts.edges, parts.is_masked, data),
-            _ => self.fields(message, &[], false, data),
+            Some(Action::Descend(parts)) => self.fields(message, &parts.edges, Some(parts), data),
+            _ => self.fields(message, &[], None, data),
         }
     }
 
@@ -39,7 +39,7 @@ impl Rewrite<'_> {
         &mut self,
         message: usize,
         actions: &[usize],
-        is_masked: bool,
+        parts: Option<&Parts>,
         data: &[u8],
     ) -> Result<(), Fault> {
         let (fields, plan, mut reader) = (self.layout.fields(message), self.plan, Reader(data));
@@ -47,7 +47,7 @@ impl Rewrite<'_> {
             let index = fields.binary_search_by_key(&found.number, |field| field.number).ok();
             let action = index.and_then(|index| plan.actions.get(*actions.get(index)?));
             match (index.and_then(|index| fields.get(index)), action) {
-                (None, _) if is_masked || plan.retired.contains(&(message, found.number)) => {}
+                (None, _) if parts.is_some_and(|parts| parts.removes(found.number)) => {}
                 (None, _) => append(self.out, found.whole),
                 (Some(field), Some(Action::Replace(_))) if self.fills && field.omits_default => {}
                 (Some(field), Some(Action::Descend(parts))) if field.is_repeated => {
@@ -76,7 +76,7 @@ impl Rewrite<'_> {
         while let Some(inner) = next(self.layout, &mut reader)? {
             key = if inner.number == 1 { inner.content } else { key };
         }
-        self.nested(found, |this| this.fields(entry, &[KEEP, parts.entry(key)], false, found.content))
+        self.nested(found, |this| this.fields(entry, &[KEEP, parts.entry(key)], None, found.content))
     }
 
     fn value(&mut self, field: &Field, action: Option<&Action>, found: Occurrence<'_>) -> Result<(), Fault> {

@@ -116,3 +116,21 @@ fn schemas_and_values_have_limits() {
 fn damaged_schemas_cause_no_panic() {
     survives_damage(Format::JsonSchema, ORDER, VALID.as_bytes());
 }
+
+#[test]
+fn an_id_that_is_only_a_pointer_does_not_switch_a_subschema_off() {
+    for draft in [
+        "http://json-schema.org/draft-07/schema#",
+        "https://json-schema.org/draft/2019-09/schema",
+        "https://json-schema.org/draft/2020-12/schema",
+    ] {
+        for root in [json!({}), json!({"$id": "http://example.com/root.json"})] {
+            let mut schema = root;
+            schema["$schema"] = json!(draft);
+            schema["properties"] = json!({"f": {"$id": "#/properties/f", "type": "integer"}});
+            json(&schema);
+            accepts(r#"{"f": 1}"#);
+            refuses(r#"{"f": "x"}"#, "violates `type`");
+        }
+    }
+}

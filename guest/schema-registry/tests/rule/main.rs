@@ -3,12 +3,14 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 mod avro;
+mod descent;
 mod evolution;
 mod json;
 mod masks;
 mod patterns;
 mod property;
 mod protobuf;
+mod selection;
 mod subjects;
 mod tolerance;
 
@@ -90,7 +92,8 @@ fn reported(severity: Severity, expected: &str) {
 /// Judges a value with the id 7. The masks are written as for `--mask`, with blanks between them. Other keys may follow.
 fn judge_masked(masks: &str, payload: &[u8]) -> Verdict {
     let pairs = masks.split(' ').map(|mask| mask.split_once('=').unwrap_or((mask, "auto")));
-    let keys = pairs.map(|(key, value)| (key.replacen('$', "mask.$", 1), value.to_owned())).collect();
+    let prefix = |key: &str| if key.starts_with('$') || key.starts_with("tag:") { "mask." } else { "" };
+    let keys = pairs.map(|(key, value)| (format!("{}{key}", prefix(key)), value.to_owned())).collect();
     schema_registry::judge(&schema_registry::configure(keys).unwrap(), record(None, Some(framed(7, payload))))
 }
 

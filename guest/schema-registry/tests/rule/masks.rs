@@ -3,6 +3,7 @@
 use apache_avro::reader::datum::GenericDatumReader;
 use serde_json::{Value, json};
 use verbatim_kit::registry::Severity;
+use verbatim_kit::rule::Verdict;
 
 use super::avro::avro;
 use super::json::json;
@@ -168,4 +169,49 @@ fn a_deployment_learns_which_paths_match_nothing() {
     probe();
     avro("{");
     blocks("$.a", "", "cannot be used, so its records cannot be masked");
+}
+
+#[test]
+fn readers_can_parse_the_replacement_of_an_annotated_string() {
+    for (annotation, expected) in [
+        (json!({"connect.name": "io.debezium.time.ZonedTimestamp"}), "1970-01-01T00:00:00Z"),
+        (json!({"connect.name": "io.debezium.data.Json"}), "{}"),
+        (json!({"connect.name": "io.debezium.data.Enum", "connect.parameters": {"allowed": "a,b"}}), "a"),
+        (json!({"title": "io.debezium.data.Uuid"}), "00000000-0000-0000-0000-000000000000"),
+        (json!({"java-class": "java.math.BigDecimal"}), "0"),
+        (json!({"contentEncoding": "base64", "contentMediaType": "image/png"}), "AA=="),
+        (json!({"connect.type": "bytes"}), "AA=="),
+        (json!({"format": "uuid4"}), "00000000-0000-4000-8000-000000000000"),
+        (json!({"format": "ipvanyaddress"}), "0.0.0.0"),
+        (json!({"java-class": "shop.Iban"}), "***"),
+    ] {
+        let mut string = annotation;
+        string["type"] = json!("string");
+        avro(&avro_record("A", json!({"a": ["null", string]})).to_string());
+        assert_eq!(masked("$.a", b"\x02\x02x")[2..], *expected.as_bytes());
+        json(&json!({"properties": {"a": string}}));
+        assert_eq!(masked("$.a", r#"{"a":"x"}"#), json!({"a": expected}).to_string().as_bytes());
+    }
+    judge_masked("$.a", b"");
+    reported(Severity::Note, "says that $.a is a shop.Iban, which its readers may parse");
+    judge_masked("$.a=DE00", b"");
+    assert_eq!(verbatim_kit::registry::take_reports(), []);
+    json(&json!({"properties": {"a": {"anyOf": [{"type": "number"}, {"type": "string"}]}}}));
+    assert_eq!(masked("$.a", r#"{"a":"1.5"}"#), br#"{"a":"0"}"#);
+    proto(
+        "import 'google/type/decimal.proto'; message A { optional google.protobuf.Any a = 1; optional google.type.Decimal b = 2; }",
+    );
+    assert_eq!(masked("$.a $.b", b"\0\x0a\x03\x0a\x01x\x12\x03\x0a\x017"), b"\0\x12\x03\x0a\x010");
+}
+
+#[test]
+fn the_operator_decides_on_unusable_schemas_and_invalid_records() {
+    avro("{");
+    says(&judge_masked("unusable=refuse", b"x"), "cannot be checked");
+    reported(Severity::Problem, "so records are refused");
+    blocks("invalid=drop $.a", "x", "cannot be used");
+    avro(r#""int""#);
+    assert_eq!(judge_masked("invalid=drop", &[2]), Verdict::Accept);
+    assert_eq!(judge_masked("invalid=drop", &[2, 2]), Verdict::Drop);
+    reported(Severity::Problem, "invalid records have been left out");
 }

@@ -8,12 +8,12 @@ use verbatim_net::backoff::Patience;
 use verbatim_protocol::names::{GATEWAYS_TOPIC, all_of};
 use verbatim_switch::{Client, CutOver, Movement, Scope};
 
-use super::WaveChoice;
 use super::config::{LiveOptions, MigrationConfig};
 use super::order::Wave;
 use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, MOVED, Plan, Step};
 use super::report::Report;
 use super::roles::Roles;
+use super::{WaveChoice, left_rules};
 
 pub(super) const UNFINISHED: &str = "the groups were still moving; repeat the command";
 
@@ -65,6 +65,16 @@ pub(super) async fn check_unswitched(
         plan.source
     );
     plan.warn(format!("without --live, any gateways of {} go on forwarding to it", plan.source));
+    let left = gateways(config)
+        .rules_left_behind()
+        .await
+        .context("the rules of the gateways cannot be read; remove the cause, and repeat the command")?;
+    let found = left_rules::on(&left, &plan.pending());
+    for (has_masks, text) in
+        Vec::from_iter(found.into_iter().map(|rules| (rules.has_masks, rules.warning(&plan.target))))
+    {
+        if has_masks { plan.warn_of_danger(text) } else { plan.warn(text) }
+    }
     Ok(())
 }
 

@@ -306,6 +306,10 @@ impl Partition for LocalPartition {
         keys_of(module, module_keys::of(&self.0.topic.values))
     }
 
+    fn warn(&mut self, problem: &str) {
+        tracing::warn!(topic = Partition::topic(self), problem, "a problem has begun");
+    }
+
     fn client(&mut self) -> String {
         self.0.client.clone()
     }

@@ -104,9 +104,9 @@ impl Worker {
                 None => return (Ok(Accepted { plan, batches }), partition),
             },
             Err(Denial::Awaits(awaited)) => awaits(&partition, &request, awaited),
-            Err(Denial::Refused(refusal, by, records)) => {
+            Err(Denial::Refused(refusal, by, records, shown)) => {
                 let by = by.refusing(refusal.reason);
-                self.refused(&partition, &request, refusal, &by, records)
+                self.refused(&partition, &request, (refusal, shown), &by, records)
             }
             Err(Denial::Failed(failure, by)) => {
                 self.counters.failed(&failure);
@@ -170,20 +170,26 @@ impl Worker {
         &self,
         partition: &LocalPartition,
         request: &Request,
-        mut refusal: Refusal,
+        (mut refusal, shown): (Refusal, Option<String>),
         by: &JudgedBy,
         mut records: Vec<RefusedRecord>,
     ) -> Outcome {
         self.counters.refused(refusal.reason);
+        let reason = shown.unwrap_or_else(|| refusal.text.clone());
         if self.setup.warned.is_first(partition, by.stamp, refusal.reason) {
             let (topic, index) = (&partition.topic().name, partition.policy().partition);
-            let reason = refusal.text.as_str();
             tracing::warn!(topic, partition = index, reason, %by, "a module refused a write");
         }
         refusal.text = format!("{}, refused by {by}", refusal.text);
         if let Some(kind) = refusals::Kind::of(partition.policy(), refusal.reason, &by.name, by.may_change) {
             let refusals = &partition.reader().refusals;
-            refusals.record(partition.topic(), kind, &by.name, by.stamp, &refusal.text);
+            refusals.record(
+                partition.topic(),
+                kind,
+                &by.name,
+                by.stamp,
+                &format!("{reason}, refused by {by}"),
+            );
         }
         records.iter_mut().for_each(|record| record.message = format!("{}, refused by {by}", record.message));
         let mut outcome = refused(partition, request, refusal);

@@ -224,7 +224,10 @@ impl Verdicts {
                 Fate::Accepted => &mut all.accepted_with_log,
                 _ => &mut all.records,
             };
-            list.push(Verdict { place, verdict: fate.name(), detail, log, value: short(&value(&sample)) });
+            // A topic has real data, and the output may reach the log of a build.
+            let is_hidden = matches!(fate, Fate::Changed(_) | Fate::Dropped) && !samples.of_topic.is_empty();
+            let value = if is_hidden { "its value".to_owned() } else { short(&value(&sample)) };
+            list.push(Verdict { place, verdict: fate.name(), detail, log, value });
         }
         all.warnings = observer.warnings().to_vec();
         Ok(all)

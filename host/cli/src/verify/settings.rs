@@ -63,6 +63,13 @@ pub(crate) struct VerifyOptions {
     /// Accept records that a module redacted if the target's topic allows it; everything else must be equal
     #[arg(long, env = "VERBATIM_VERIFY_ALLOW_REDACTED")]
     allow_redacted: bool,
+    /// Works like --allow-redacted, and fails unless each copy has masks, and all its records are masked
+    #[arg(long, env = "VERBATIM_VERIFY_REQUIRE_MASKED")]
+    pub(super) require_masked: bool,
+    /// File with the login at the schema registry that --require-masked asks, in the properties of Confluent's clients
+    #[arg(long, env = "VERBATIM_VERIFY_REGISTRY_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    pub(super) registry_config: Option<PathBuf>,
     /// Compare only the records that consumers read, as for direct copies; batches, leader epochs and producer ids may differ
     #[arg(long, visible_alias = "by-records", env = "VERBATIM_VERIFY_RECORDS")]
     pub(super) records: bool,
@@ -111,6 +118,8 @@ impl VerifyOptions {
             from_offset: self.from_offset.or(file.from_offset),
             to_offset: self.to_offset.or(file.to_offset),
             allow_redacted: self.allow_redacted || file.allow_redacted,
+            require_masked: self.require_masked || file.require_masked,
+            registry_config: self.registry_config.or(file.registry_config),
             records: self.records || file.records,
             sample: self.sample.or(file.sample),
             seed: self.seed.or(file.seed),
@@ -149,6 +158,14 @@ impl VerifyOptions {
                 "omitted with digest-only, whose digests depend on batches",
             ));
         }
+        if self.require_masked && self.digest_only {
+            return Err(wrong(
+                PLACE,
+                "require-masked",
+                "true",
+                "omitted with digest-only, which reads a single cluster",
+            ));
+        }
         let sample = |Fraction(fraction)| Sample { fraction, seed: self.seed.unwrap_or_else(new_seed) };
         let mut options = Options::new(source.clone(), source, topics);
         options.target = target;
@@ -156,7 +173,7 @@ impl VerifyOptions {
         options.groups = whole_names("groups", &self.groups)?;
         options.from_offset = self.from_offset;
         options.to_offset = self.to_offset;
-        options.allow_redacted = self.allow_redacted;
+        options.allow_redacted = self.allow_redacted || self.require_masked;
         options.sample = self.sample.map(sample);
         options.concurrency = self.concurrency.unwrap_or(options.concurrency);
         options.fetch_bytes_max = self.fetch_bytes_max.map_or(options.fetch_bytes_max, Size::get);

@@ -8,7 +8,7 @@ use verbatim_contract::MAX_TEXT_LEN;
 use super::bindings::registry::verbatim::registry::schemas::{self, Missing};
 use crate::registry::{Answer, Awaited, Format, Question, Registries, Schema, Wanted};
 use crate::stage::cut_text;
-use crate::watch::{Findings, Severity};
+use crate::watch::{Findings, Severity, for_mirror};
 
 /// No registry has longer subjects.
 const SUBJECT_LEN_MAX: usize = 4_096;
@@ -20,20 +20,22 @@ pub(super) struct Lookups {
     base: Question,
     /// The schemas that were found, and whether the rule has read them.
     found: BTreeMap<u32, (Arc<Schema>, bool)>,
-    /// The subject of each earlier version. Another context of the registry may have the same id.
-    subjects: BTreeMap<u32, String>,
+    /// The earlier versions that were listed, by their subject. Another context of the registry may have the same ids.
+    listed: BTreeMap<String, Vec<u32>>,
+    is_direct_copy: bool,
     pub(super) awaited: Option<Awaited>,
     pub(super) blocking: Option<String>,
     pub(super) findings: Findings,
 }
 
 impl Lookups {
-    pub(super) fn new(registries: Option<Arc<dyn Registries>>, base: Question) -> Self {
+    pub(super) fn new(registries: Option<Arc<dyn Registries>>, base: Question, is_direct_copy: bool) -> Self {
         Self {
             registries,
             base,
             found: BTreeMap::new(),
-            subjects: BTreeMap::new(),
+            listed: BTreeMap::new(),
+            is_direct_copy,
             awaited: None,
             blocking: None,
             findings: Findings::default(),
@@ -63,7 +65,7 @@ impl Lookups {
     }
 
     pub(super) fn has_subject(&mut self, id: u32, subject: String) -> Result<bool, Missing> {
-        Ok(subject.len() <= SUBJECT_LEN_MAX && self.ask(id, Some(subject))?.is_some())
+        Ok(subject.len() <= SUBJECT_LEN_MAX && self.ask(id, Some(subject), Wanted::Schema)?.is_some())
     }
 
     pub(super) fn id_of_guid(&mut self, guid: u128) -> Result<u32, Missing> {
@@ -78,7 +80,10 @@ impl Lookups {
             Some((subject.len() <= SUBJECT_LEN_MAX).then(|| subject.to_owned()).ok_or(Missing::Unknown)?);
         let question = Question { id, subject: given, wanted: Wanted::EarlierVersions, ..self.base.clone() };
         let Answer::Ids(ids) = self.answer(question)? else { return Err(Missing::Unknown) };
-        self.subjects.extend(ids.iter().map(|id| (*id, subject.to_owned())));
+        let longest = self.listed.entry(subject.to_owned()).or_default();
+        if ids.len() >= longest.len() {
+            longest.clone_from(&ids);
+        }
         Ok(ids)
     }
 
@@ -88,6 +93,7 @@ impl Lookups {
             return;
         }
         let text = cut_text(text, MAX_TEXT_LEN).replace(char::is_control, " ");
+        let text = if self.is_direct_copy { for_mirror(&text) } else { text };
         let severity = match severity {
             schemas::Severity::Note => Severity::Note,
             schemas::Severity::Problem => Severity::Problem,
@@ -108,14 +114,17 @@ impl Lookups {
 
     fn find(&mut self, id: u32) -> Result<&mut (Arc<Schema>, bool), Missing> {
         if !self.found.contains_key(&id) {
-            self.ask(id, self.subjects.get(&id).cloned())?;
+            let subject =
+                self.listed.iter().find(|(_, ids)| ids.contains(&id)).map(|(subject, _)| subject.clone());
+            let wanted = if subject.is_some() { Wanted::Version } else { Wanted::Schema };
+            self.ask(id, subject, wanted)?;
         }
         self.found.get_mut(&id).ok_or(Missing::Unknown)
     }
 
     /// Returns `None` if the schema is no version of the subject.
-    fn ask(&mut self, id: u32, subject: Option<String>) -> Result<Option<()>, Missing> {
-        match self.answer(Question { id, subject, ..self.base.clone() })? {
+    fn ask(&mut self, id: u32, subject: Option<String>, wanted: Wanted) -> Result<Option<()>, Missing> {
+        match self.answer(Question { id, subject, wanted, ..self.base.clone() })? {
             Answer::Found(schema) => {
                 self.found.entry(id).or_insert((schema, false));
                 Ok(Some(()))

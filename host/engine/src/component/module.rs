@@ -1,6 +1,7 @@
 //! Modules that have been checked against the contract.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use verbatim_contract::Description;
 use wasmtime::component::types::ComponentItem;
@@ -18,6 +19,9 @@ use super::{Engine, Instance, Limits, LoadError};
 use crate::registry::{ADDRESS_KEY, Answer, Question, Registries, Wanted, block_on};
 use crate::watch::without_mode;
 use crate::{Digest, Failure, Misconfigured, Partition};
+
+/// The time for which a deployment waits for the versions of a subject while the registry throttles.
+const LISTING_MAX: Duration = Duration::from_secs(120);
 
 const PACKAGE: &str = "verbatim:produce/";
 const SCHEMAS: &str = "verbatim:registry/schemas@";
@@ -185,7 +189,15 @@ impl Module {
         let (registry, subject) = (registry.clone(), Some(subject.to_owned()));
         let question =
             Question { registry, subject, since_ms, wanted: Wanted::Versions, ..Question::default() };
-        block_on(registries.fetch(question.clone()))?;
+        let begun = Instant::now();
+        while let Err(text) = block_on(registries.fetch(question.clone())) {
+            if !registries.is_busy(&question.registry) && registries.cached(&question).is_none()
+                || begun.elapsed() > LISTING_MAX
+            {
+                return Err(text);
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
         Ok(if let Some(Answer::Ids(ids)) = registries.cached(&question) { ids } else { Vec::new() })
     }
 

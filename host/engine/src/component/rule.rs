@@ -15,7 +15,7 @@ use crate::guarded::STORAGE_ERROR;
 use crate::registry::{ADDRESS_KEY, Awaited, Question};
 use crate::review::{RefusedRecord, plan_of};
 use crate::stage::TraceBudget;
-use crate::watch::{Findings, MODE_KEY, Severity};
+use crate::watch::{Findings, MODE_KEY, Severity, digest};
 use crate::{Call, Denied, Failure, Judged, Misconfigured, Partition, Placed};
 
 /// The age up to which a registry's "no" counts for a watched rule, which waits for no answer.
@@ -133,27 +133,28 @@ impl Rule {
             live.configure(&keys)?.map_err(misconfigured)?;
             self.configured = Some(keys);
         }
+        let keys = self.configured.as_deref().unwrap_or_default();
+        let may_wait = !is_watched || partition.may_wait();
         live.offer(registry.map(|registry| {
-            let (topic, since_ms) = (
-                partition.topic(),
-                call.request.now_ms.saturating_sub(if is_watched { WATCHED_NO_MS } else { 0 }),
-            );
+            let topic = partition.topic();
             let registries = self.engine.registries().filter(|_| topic.is_some()).cloned();
-            let topic = topic.unwrap_or_default();
-            Lookups::new(
-                registries,
-                Question { registry, topic, since_ms, cannot_wait: is_watched, ..Question::default() },
-            )
+            let question = Question {
+                registry,
+                topic: topic.unwrap_or_default(),
+                since_ms: call.request.now_ms.saturating_sub(if is_watched { WATCHED_NO_MS } else { 0 }),
+                cannot_wait: !may_wait,
+                keys: digest(keys),
+                ..Question::default()
+            };
+            Lookups::new(registries, question, partition.is_direct_copy())
         }));
-        let mut review = batch::Review::new(live, call, partition, &mut self.refused);
-        review.watched = is_watched.then(|| batch::Watched {
-            described: &self.name,
-            keys: self.configured.as_deref().unwrap_or_default(),
-            findings,
-            lacks_schema: false,
-        });
+        let mut review = batch::Review::new(live, call, partition, &mut self.refused, (&self.name, keys));
+        review.watched = is_watched.then_some(batch::Watched { findings, lacks_schema: false, may_wait });
         let appends = (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect();
-        (self.trapped_on, self.awaited) = (review.trapped_on, review.awaited);
+        self.trapped_on = review.trapped_on;
+        self.awaited = review.awaited;
+        findings.refusal = review.shown_refusal;
+        findings.is_waiting = self.awaited.is_some();
         for (severity, text) in live.offer(None).into_iter().flat_map(|lookups| lookups.findings.reports) {
             findings.report(if is_watched { severity.min(Severity::Problem) } else { severity }, text);
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use verbatim_policy::ExactMirroring;
 
 use crate::review::{as_stored, by_offset, plan_of, replaced, unchanged};
-use crate::watch::{Findings, Outcome, WATCH, mode_key, without_data};
+use crate::watch::{Data, Findings, Outcome, WATCH, mode_key};
 use crate::{Call, Denied, FAILURE_LABELS, Judge as _, Judged, Native, Partition, Plan, failure_place, fuse};
 
 /// After a failure, the module rests for this multiple of the call's time. Otherwise one that hangs would hold up the producers.
@@ -42,6 +42,7 @@ impl Watching {
         }
         let (Judged { call, mut partition, verdict }, mut findings) = module(call, partition);
         match verdict {
+            _ if findings.is_waiting => return (Judged { call, partition, verdict }, Findings::default()),
             _ if fuse::is_blown() => return (Judged { call, partition, verdict }, findings),
             // A rule has counted its records itself.
             Ok(_) if self.is_rule => {}
@@ -52,7 +53,7 @@ impl Watching {
                 let data = batch.and_then(|batch| partition.inflated(index, batch).ok()).unwrap_or_default();
                 findings.count_rest(
                     Outcome::Refuse,
-                    without_data(&self.described, &refusal.text, &data, |_| false),
+                    Data::of(&data).reason(&self.described, &refusal.text, |_| false),
                     all,
                 );
             }

@@ -1,6 +1,7 @@
 //! Generations: modules from the time at which they were put into service.
 
 use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
 
@@ -22,6 +23,8 @@ pub struct Generation {
     pub(super) counters: Counters,
     evidence: Mutex<Evidence>,
     ledger: Mutex<Ledger>,
+    /// Spares the calls of healthy topics the lock of the ledger.
+    pub(super) has_reports: AtomicBool,
 }
 
 /// The reason why a module was put into service.
@@ -61,6 +64,7 @@ impl Generation {
             counters: Counters::default(),
             evidence: Mutex::default(),
             ledger: Mutex::default(),
+            has_reports: AtomicBool::default(),
         }
     }
 

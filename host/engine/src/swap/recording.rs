@@ -221,6 +221,18 @@ impl<P: Partition> Partition for Recorded<P> {
         answer
     }
 
+    fn may_wait(&mut self) -> bool {
+        self.inner.may_wait()
+    }
+
+    fn has_real_records(&mut self) -> bool {
+        self.inner.has_real_records()
+    }
+
+    fn is_direct_copy(&mut self) -> bool {
+        self.inner.is_direct_copy()
+    }
+
     fn trace(&mut self, line: &str) {
         if !matches!(self.mode, Mode::Muted) {
             self.inner.trace(line);
@@ -374,6 +386,10 @@ impl Partition for Replay {
     fn topic(&mut self) -> Option<String> {
         let found = self.recording.topic.clone();
         self.known(found.map(Some), None)
+    }
+
+    fn has_real_records(&mut self) -> bool {
+        true
     }
 
     fn trace(&mut self, _line: &str) {}

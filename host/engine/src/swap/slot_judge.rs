@@ -1,6 +1,7 @@
 //! The judge that follows a slot.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use arc_swap::{ArcSwap, Cache};
@@ -14,7 +15,7 @@ use crate::guarded::{Guarded, caught, unreadable};
 use crate::judge::of_other_kind;
 use crate::registry::Awaited;
 use crate::review::review;
-use crate::watch::is_validator;
+use crate::watch::{Findings, digest, is_validator};
 use crate::{
     Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord, fuse,
 };
@@ -40,6 +41,8 @@ struct Serving<P: Partition> {
     generation: Arc<Generation>,
     instance: Option<Instance<Lent<P>>>,
     tally: Arc<Tally>,
+    /// The last refusal, as in [`Findings`].
+    refusal: Option<String>,
 }
 
 impl<P: Partition> SlotJudge<P> {
@@ -188,6 +191,10 @@ impl<P: Partition> Judge<P> for SlotJudge<P> {
         self.serving.instance.as_ref().and_then(Judge::awaited)
     }
 
+    fn take_findings(&mut self) -> Findings {
+        Findings { refusal: self.serving.refusal.take(), ..Findings::default() }
+    }
+
     fn may_join(
         &mut self,
         replica: &Replica,
@@ -222,7 +229,7 @@ impl<P: Partition> Judge<P> for SlotJudge<P> {
 impl<P: Partition> Serving<P> {
     fn new(generation: Arc<Generation>) -> Self {
         let tally = generation.counters.open();
-        Self { generation, instance: None, tally }
+        Self { generation, instance: None, tally, refusal: None }
     }
 
     fn instance(&mut self) -> Result<&mut Instance<Lent<P>>, Failure> {
@@ -260,13 +267,19 @@ impl<P: Partition> Serving<P> {
     }
 
     fn note_findings(&mut self, call: &Call, partition: &mut Guarded<P>) {
-        let Some(findings) = self.instance.as_mut().map(Judge::take_findings).filter(|all| !all.is_empty())
-        else {
+        let mut findings = self.instance.as_mut().map(Judge::take_findings).unwrap_or_default();
+        self.refusal = findings.refusal.take();
+        if findings.is_empty() && !self.generation.has_reports.load(Relaxed) {
             return;
-        };
-        let (topic, client) = (partition.topic().unwrap_or_default(), partition.client());
-        let new = self.generation.ledger().add(&topic, &client, findings, call.request.now_ms);
-        new.iter().for_each(|report| partition.trace(report));
+        }
+        let topic = partition.topic().unwrap_or_default();
+        let client = partition.client();
+        let keys = digest(&partition.keys(&self.generation.module().inspect().description.name));
+        let mut ledger = self.generation.ledger();
+        let new = ledger.add((&topic, keys), &client, findings, call.request.now_ms);
+        self.generation.has_reports.store(ledger.has_reports(), Relaxed);
+        drop(ledger);
+        new.iter().for_each(|report| partition.warn(report));
     }
 
     /// Judges a call on which another generation failed, without counting it. Returns the partition in the

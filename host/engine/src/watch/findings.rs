@@ -43,6 +43,10 @@ pub struct Findings {
     /// The records of a watched module, by outcome and reason.
     pub(crate) records: BTreeMap<(Outcome, String), u64>,
     pub reports: BTreeSet<(Severity, String)>,
+    /// The text of a rule's refusal without the data of the record, for logs and pages.
+    pub refusal: Option<String>,
+    /// True if the call is repeated once a schema is there.
+    pub(crate) is_waiting: bool,
 }
 
 impl Findings {

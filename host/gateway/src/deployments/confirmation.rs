@@ -25,12 +25,15 @@ pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requ
         let (behind, current): (Vec<_>, Vec<_>) =
             side.read_table().await?.registrations().partition(|one| one.revision < revision);
         let missing = |one: &Registration| one.report.missing.get(module?).cloned();
+        // Its earlier process is probably dead, but another gateway may have the same name.
+        let is_restarted =
+            |old: &Registration| current.iter().any(|new| new.report.address == old.report.address);
         let loading = current.iter().filter(|one| missing(one) == Some(Missing::Loading));
         let awaited = Vec::from_iter(
             behind.iter().filter(|_| !has_expired).chain(loading).map(|one| one.report.address.as_str()),
         );
         if awaited.is_empty() {
-            for silent in &behind {
+            for silent in behind.iter().filter(|one| !is_restarted(one)) {
                 requester.report(format!(
                     "gateway {} does not respond, and forwards no write until it has followed",
                     silent.report.address
@@ -51,10 +54,11 @@ pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requ
             "these gateways have not followed yet: {awaited}"
         );
         if begun.elapsed() > SLOW && !behind.is_empty() && !std::mem::replace(&mut is_explained, true) {
-            requester.report(format!(
-                "waiting for {awaited} to compile the module, or up to {} s if it was killed",
-                timings().lease.as_secs()
-            ));
+            let lease = timings().lease.as_secs();
+            requester.report(match behind.iter().all(is_restarted) {
+                true => format!("waiting up to {lease} s for the lease of an earlier process of {awaited}, which was not stopped cleanly"),
+                false => format!("waiting for {awaited} to compile the module, or up to {lease} s if it was killed"),
+            });
         }
         sleep(INTERVAL).await;
     }

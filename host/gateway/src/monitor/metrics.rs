@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use verbatim_monitor::{Family, Kind, MetricsWriter, PROBLEMS};
+use verbatim_monitor::{Family, Kind, MetricsWriter};
 use verbatim_switch::Stage;
 
 use crate::config::Role;
@@ -88,6 +88,12 @@ const REFUSALS: Family = Family {
     labels: &["module"],
     help: "Batches that a module has refused, or on which it has failed.",
 };
+const MISSING: Family = Family {
+    name: "verbatim_gateway_missing_modules",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of enforced modules that cannot be loaded, so that the records of their topics are held back.",
+};
 const STAGE: Family = Family {
     name: "verbatim_gateway_stage",
     kind: Kind::Gauge,
@@ -157,7 +163,6 @@ const FAILING: Family = Family {
 
 pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
     let counters = &shared.counters;
-    out.one(&PROBLEMS, shared.problems.all().len().try_into().ok())?;
     out.one(&CONNECTIONS, Some(counters.connections()))?;
     out.one(&REFUSED, Some(counters.refused_connections.get()))?;
     out.one(&REQUESTS, Some(counters.requests.get()))?;
@@ -184,6 +189,7 @@ pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt
     out.one(&CLIENTS, shared.clients.count().try_into().ok())?;
     // Without a series at 0, a rate would miss the first refusals.
     let rules = shared.rules.borrow().clone();
+    out.one(&MISSING, Some(rules.unloadable.len() as u64))?;
     let mut refusals = BTreeMap::from_iter(rules.topics.modules().map(|name| (name.clone(), 0)));
     refusals.extend(counters.refusals().clone());
     out.family(&REFUSALS, |series| {
@@ -250,7 +256,7 @@ mod tests {
         let of_traffic = [CONNECTIONS, REFUSED, REQUESTS, BYTES, BATCHES, BROKERS, LEASE, CLIENTS, REFUSALS];
         for Family { name, help, .. } in of_traffic
             .into_iter()
-            .chain([STAGE, SERVES, SWITCHES, HOLDS, HOLD, LAST_HOLD])
+            .chain([MISSING, STAGE, SERVES, SWITCHES, HOLDS, HOLD, LAST_HOLD])
             .chain([FAILED_HANDSHAKES, FAILED_LOGINS, MISSING_LOGINS, CERTIFICATE_END])
             .chain([WAVES, COPY_LAG, UNSUPPLIED, MISPLACED, FAILING])
         {

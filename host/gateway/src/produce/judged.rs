@@ -28,6 +28,8 @@ pub(crate) struct Judged {
     pub(super) changed: usize,
     /// The module of each batch that one has refused.
     pub(super) refused_by: Vec<String>,
+    /// The modules that have failed on a batch, each with the cause.
+    pub(super) failures: Vec<(String, String)>,
     api_version: i16,
     client: Arc<str>,
     pub(super) rules: Arc<Rules>,
@@ -56,6 +58,7 @@ impl Judged {
             accepted: 0,
             changed: 0,
             refused_by: Vec::new(),
+            failures: Vec::new(),
             api_version,
             client,
             rules,
@@ -139,7 +142,11 @@ impl Judged {
             }
             Err(Refusal { awaited: Some(awaited), .. }) => self.awaited = Some(awaited),
             Err(mut refusal) => {
-                self.refused_by.extend(refusal.module.take());
+                let module = refusal.module.take();
+                self.failures.extend(
+                    module.clone().filter(|_| refusal.is_failure).map(|name| (name, refusal.text.clone())),
+                );
+                self.refused_by.extend(module);
                 rules.log(&topic.name, &refusal);
                 self.refused.take(&topic.name, data, Answer::Refusal(refusal));
             }

@@ -21,6 +21,12 @@ pub trait Admission: Debug + Send + Sync {
     /// Learns of a copy that the mirror continues, also if it gets no batches. By default, does nothing.
     fn follow(&self, _copy: &str, _properties: &Arc<BTreeMap<String, String>>) {}
 
+    /// Tries the modules of a copy before a mirror continues it. Returns lines that begin with `warning: ` or `note: `.
+    #[doc(hidden)]
+    fn try_copy(&self, _tried: Tried) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// Judges consecutive batches of the source, including markers and aborted ones. The first may begin below the end of the
     /// copy. Returns the batches to store, with the same offsets; their records may be changed or dropped.
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>>;
@@ -42,13 +48,38 @@ pub struct Remote {
     pub end: i64,
     /// The state of the source.
     pub source: SourcePosition,
+    /// The topic's name at the source, if it is known.
+    #[doc(hidden)]
+    pub source_topic: Option<String>,
+    /// The aborted transactions among the batches, each with its producer id and its first offset.
+    #[doc(hidden)]
+    pub aborted: Vec<(i64, i64)>,
+}
+
+/// A copy with some committed batches of its source.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Tried {
+    pub topic: String,
+    pub copy: String,
+    pub properties: Arc<BTreeMap<String, String>>,
+    pub batches: Vec<Bytes>,
 }
 
 impl Remote {
     /// Describes an empty partition of a topic without configs.
     pub fn new(partition: Partition, copy_id: Uuid) -> Self {
         let source = SourcePosition { start: 0, end: 0, epoch: -1 };
-        Self { partition, copy_id, properties: Arc::default(), is_compacted: false, end: 0, source }
+        Self {
+            partition,
+            copy_id,
+            properties: Arc::default(),
+            is_compacted: false,
+            end: 0,
+            source,
+            source_topic: None,
+            aborted: Vec::new(),
+        }
     }
 }
 

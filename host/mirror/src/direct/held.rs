@@ -219,9 +219,21 @@ impl ConfiguredCopy {
         }
     }
 
-    /// Describes a partition of the copy for a module.
-    pub(crate) fn remote(&self, partition: &Partition, end: i64, source: SourcePosition) -> Remote {
+    /// Describes a partition of the copy of a topic for a module.
+    pub(crate) fn remote(
+        &self,
+        (topic, partition): (&str, &Partition),
+        end: i64,
+        source: SourcePosition,
+    ) -> Remote {
         let (properties, is_compacted) = (Arc::clone(&self.properties), self.is_compacted);
-        Remote { properties, is_compacted, end, source, ..Remote::new(partition.clone(), self.claim.copy_id) }
+        Remote {
+            properties,
+            is_compacted,
+            end,
+            source,
+            source_topic: Some(topic.to_owned()),
+            ..Remote::new(partition.clone(), self.claim.copy_id)
+        }
     }
 }

@@ -161,7 +161,10 @@ impl Case<'_> {
             let is_able = |(user, answer): (&User<'_>, Answer)| {
                 answer == Answer::Yes || user.can_do_without(pattern, *operation)
             };
+            let is_named = pattern.resource != Acl::CLUSTER && !pattern.is_prefix;
             match (before, after) {
+                // Both have the setting, but its values may differ.
+                (Answer::IfOpen, Answer::IfOpen) if is_named => {}
                 _ if before == after || users.iter().zip([before, after]).all(is_able) => continue,
                 (Answer::Yes, _) => repair.restore(pattern, &source, &target),
                 (Answer::No, Answer::IfOpen) => repair.close(pattern, &covering.source),
@@ -190,6 +193,9 @@ fn condition(rules: Both<&Rules>, before: Answer, after: Answer) -> Option<Strin
         return Some(format!("if the {side} enforces its ACLs"));
     }
     let (cluster, other) = match (before, after) {
+        (Answer::IfOpen, Answer::IfOpen) => {
+            return Some("if only the source has allow.everyone.if.no.acl.found=true".to_owned());
+        }
         (Answer::IfOpen, other) => ("source", other),
         (other, Answer::IfOpen) => ("target", other),
         _ => return None,

@@ -82,6 +82,17 @@ fn a_loss_at_a_cluster_that_may_be_open_has_a_condition() {
 }
 
 #[test]
+fn a_topic_without_acls_may_be_lost_if_both_clusters_hide_whether_they_are_open() {
+    let unknown = || Rules { may_be_open: true, ..kafka(&[]) };
+    let found = lines(&compare(&unknown(), unknown()));
+    let is_meant = |line: &String| {
+        line.contains("orders")
+            && line.ends_with("if only the source has allow.everyone.if.no.acl.found=true")
+    };
+    assert!(found.iter().any(is_meant), "{found:?}");
+}
+
+#[test]
 fn the_reply_counts_unless_the_acls_will_change() {
     let [yes, no] = [Some(true), Some(false)];
     for (reply, now, afterwards, will_change, is_guess, expected) in [

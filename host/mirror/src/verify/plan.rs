@@ -219,7 +219,8 @@ impl Permits {
 fn rewriters(target: &HeldConfigs) -> String {
     let (module, list) =
         (value(target, MODULE).unwrap_or("unknown"), value(target, RULES).unwrap_or_default());
-    let is_named = module != DEFAULT_MODULE || rules(list).next().is_none();
+    let is_named =
+        value(target, MODULE).is_some_and(|module| module != DEFAULT_MODULE) || rules(list).next().is_none();
     is_named.then_some(module).into_iter().chain(rules(list)).collect::<Vec<_>>().join(", ")
 }
 

@@ -1,6 +1,7 @@
 //! The requests of Confluent's API. No part of a response chooses an address, or appears in an error.
 
 mod access;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,6 +18,7 @@ use tokio::sync::OnceCell;
 use tokio::time::sleep;
 use verbatim_net::client::RegistryUrl;
 
+pub(super) use self::versions::Version;
 use super::login::Login;
 use crate::remote::lock;
 
@@ -24,7 +26,7 @@ use crate::remote::lock;
 const BYTES_MAX: usize = 2 << 20;
 const REFERENCES_MAX: usize = 200;
 /// The number of a subject's latest versions that are looked at.
-const VERSIONS_MAX: usize = 200;
+pub(super) const VERSIONS_MAX: usize = 200;
 const CONCURRENT_MAX: usize = 8;
 /// The time without requests after HTTP status 429.
 const THROTTLED: Duration = Duration::from_secs(5);
@@ -47,7 +49,10 @@ pub(super) type Usable = Result<Source, String>;
 /// The same with its subjects.
 pub(super) type Found = (Usable, BTreeSet<String>);
 
-#[derive(Deserialize)]
+/// The references that have been fetched, which most versions of a subject share.
+type Referenced = Mutex<BTreeMap<Reference, Registered>>;
+
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Registered {
     schema: String,
@@ -64,7 +69,7 @@ struct Reference {
 
 /// A version of a subject, or an association of one.
 #[derive(Deserialize)]
-struct Version {
+struct Place {
     subject: String,
 }
 
@@ -103,6 +108,8 @@ pub(super) enum Kind {
     Lacking,
     Forbidden,
     Throttled,
+    /// It lacks a schema to which another one refers. This may pass, because one of its servers may lag.
+    Incomplete,
     /// Asking again would not help.
     TooLarge,
 }
@@ -169,7 +176,8 @@ impl Api {
             subjects.push(subject.clone());
         }
         let context = subjects.first().map_or("", |subject| split_context(subject).0);
-        let source = match async { self.with_references(root?, context).await }.await {
+        let source = match async { self.with_references(root?, context, &Referenced::default()).await }.await
+        {
             Err(Failure { text, kind: Kind::TooLarge }) => Err(text),
             other => Ok(other?),
         };
@@ -183,7 +191,7 @@ impl Api {
         // A producer may still use a version that has been deleted softly.
         let list =
             |what| format!("/schemas/ids/{id}/{what}?deleted=true{}", scope.as_deref().unwrap_or_default());
-        let Some(versions) = self.get::<Vec<Version>>(&list("versions")).await? else { return Ok(None) };
+        let Some(versions) = self.get::<Vec<Place>>(&list("versions")).await? else { return Ok(None) };
         let mut subjects = Vec::from_iter(versions.into_iter().map(|version| version.subject));
         if scope.is_some() && !has(&subjects, subject) {
             // Redpanda lists deleted versions only here.
@@ -206,11 +214,16 @@ impl Api {
         let Some((topic, part @ ("key" | "value"))) = subject.rsplit_once('-') else { return Ok(Vec::new()) };
         let Some(topic) = encoded(topic) else { return Ok(Vec::new()) };
         let path = format!("/associations/resources/-/{topic}?resourceType=topic&associationType={part}");
-        let all = self.optional::<Vec<Version>>(&path).await?;
+        let all = self.optional::<Vec<Place>>(&path).await?;
         Ok(all.into_iter().flatten().map(|one| one.subject).collect())
     }
 
-    async fn with_references(&self, root: Registered, context: &str) -> Result<Source, Failure> {
+    async fn with_references(
+        &self,
+        root: Registered,
+        context: &str,
+        known: &Referenced,
+    ) -> Result<Source, Failure> {
         let root = root.within(context);
         let mut due = root.references.clone().unwrap_or_default();
         let mut bytes = root.schema.len();
@@ -222,7 +235,7 @@ impl Api {
                 return Err(Failure::too_large());
             }
             let mut level = stream::iter(std::mem::take(&mut due))
-                .map(|one| self.referenced(one))
+                .map(|one| self.referenced(one, known))
                 .buffered(CONCURRENT_MAX);
             while bytes <= BYTES_MAX
                 && let Some((reference, found)) = level.try_next().await?
@@ -241,21 +254,33 @@ impl Api {
         (bytes <= BYTES_MAX).then_some(source).ok_or_else(Failure::too_large)
     }
 
-    async fn referenced(&self, reference: Reference) -> Result<(Reference, Registered), Failure> {
-        // This may pass, because one server of the registry may lag.
-        let missing = || Failure::from("it lacks a schema to which another one refers".to_owned());
+    async fn referenced(
+        &self,
+        reference: Reference,
+        known: &Referenced,
+    ) -> Result<(Reference, Registered), Failure> {
+        if let Some(found) = lock(known).get(&reference) {
+            return Ok((reference, found.clone()));
+        }
+        let missing = || Failure {
+            text: "it lacks a schema to which another one refers".to_owned(),
+            kind: Kind::Incomplete,
+        };
         let found = self.version::<Registered>(&reference.subject, reference.version).await?;
         let found = found.ok_or_else(missing)?.within(split_context(&reference.subject).0);
+        lock(known).insert(reference.clone(), found.clone());
         Ok((reference, found))
     }
 
-    /// Waits while the registry throttles. A failure would discard the versions that the caller has fetched, so that it might
-    /// never get all of them.
     async fn version<T: DeserializeOwned>(&self, subject: &str, version: i32) -> Result<Option<T>, Failure> {
         let Some(subject) = encoded(subject) else { return Ok(None) };
-        let path = format!("/subjects/{subject}/versions/{version}?deleted=true");
+        self.patiently(&format!("/subjects/{subject}/versions/{version}?deleted=true")).await
+    }
+
+    /// Waits while the registry throttles. After a failure, the caller would repeat its earlier requests, and might never get further.
+    async fn patiently<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
         for _ in 0..PAUSES_MAX {
-            match self.get(&path).await {
+            match self.get(path).await {
                 Err(failure) if failure.kind == Kind::Throttled => {}
                 answer => return answer,
             }
@@ -264,35 +289,12 @@ impl Api {
                 sleep(rest).await;
             }
         }
-        self.get(&path).await
+        self.get(path).await
     }
 
     /// Returns the rest of the time without requests.
-    fn pause(&self) -> Option<Duration> {
+    pub(super) fn pause(&self) -> Option<Duration> {
         THROTTLED.checked_sub(lock(&self.throttled_at).as_ref()?.elapsed())
-    }
-
-    /// Returns the ids of a subject's versions, the latest first. Without any, those of an associated subject count.
-    pub(super) async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<u32>, Failure> {
-        let own = self.own_versions(subject, deleted).await?;
-        if own.is_empty()
-            && let Some(associated) = self.associated(subject).await?.first()
-        {
-            return self.own_versions(associated, deleted).await;
-        }
-        Ok(own)
-    }
-
-    async fn own_versions(&self, subject: &str, deleted: bool) -> Result<Vec<u32>, Failure> {
-        let Some(encoded) = encoded(subject) else { return Ok(Vec::new()) };
-        let all = self
-            .get::<BTreeSet<i32>>(&format!("/subjects/{encoded}/versions?deleted={deleted}"))
-            .await?
-            .unwrap_or_default();
-        let each = stream::iter(all.into_iter().rev().take(VERSIONS_MAX))
-            .map(|version| self.version::<Id>(subject, version));
-        let found: Vec<_> = each.buffered(CONCURRENT_MAX).try_collect().await?;
-        Ok(found.into_iter().flatten().map(|one| one.id).collect())
     }
 
     /// Returns the id of a GUID, preferably in the context of the address.

@@ -153,7 +153,7 @@ impl Cache {
     }
 }
 
-fn parsed(schema: Usable) -> Result<Arc<Schema>, String> {
+pub(super) fn parsed(schema: Usable) -> Result<Arc<Schema>, String> {
     let source = schema?;
     let format = match source.format.as_str() {
         "AVRO" | "" => Format::Avro,

@@ -19,8 +19,9 @@ pub(super) fn key(question: &Question) -> Key {
     let subject = question.subject.as_deref().unwrap_or_default();
     match question.wanted {
         Wanted::IdOfGuid(guid) => (0, format!("\0guid {guid}")),
+        // Release 0.6.0 has saved such lists, which still serve during an outage.
         Wanted::EarlierVersions => (question.id, format!("\0earlier {subject}")),
-        Wanted::Versions | Wanted::Schema => (0, format!("\0versions {subject}")),
+        Wanted::Versions | Wanted::Schema | Wanted::Version => (0, format!("\0versions {subject}")),
     }
 }
 

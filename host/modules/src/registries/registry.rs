@@ -4,8 +4,11 @@
 //! of the registry may lag. Only a few questions are repeated at once, and the others keep their lanes unless there is room for them
 //! to wait, so wrong ids limit their own rate.
 
+mod listing;
+
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -17,6 +20,7 @@ use verbatim_protocol::clock::now_ms;
 
 use super::api::{Api, Failure, Found, Key, Kind};
 use super::cache::Cache;
+use super::history::Histories;
 use super::saved::Saved;
 use crate::registries::api::Source;
 use crate::registries::lists;
@@ -43,6 +47,9 @@ pub(super) struct Registry {
     saved: Saved,
     cache: Mutex<Cache>,
     lists: Mutex<Lists>,
+    histories: Mutex<Histories>,
+    /// The number of subjects whose versions are being fetched.
+    listings: AtomicUsize,
     lanes: [Arc<Semaphore>; LANES],
     spread: RandomState,
     /// The lanes of all other ids, and of schemas that have become old.
@@ -53,6 +60,8 @@ pub(super) struct Registry {
     /// The last failure, with its time and the id that was asked for.
     failure: Mutex<Option<(Failure, Instant, u32)>>,
     used_at: Mutex<Instant>,
+    /// The last time at which a request has waited in vain.
+    held_at: Mutex<Option<Instant>>,
 }
 
 impl Registry {
@@ -63,6 +72,9 @@ impl Registry {
             saved,
             cache: Mutex::default(),
             lists: Mutex::default(),
+            histories: Mutex::default(),
+            listings: AtomicUsize::new(0),
+            held_at: Mutex::default(),
             lanes: std::array::from_fn(|_| lane()),
             spread: RandomState::new(),
             implausible: lane(),
@@ -83,10 +95,20 @@ impl Registry {
         Some(Problem { subject: "schema registry".to_owned(), problem, remedy: REMEDY.to_owned() })
     }
 
+    /// Returns true if it has a problem for which a request has failed.
+    pub(super) fn holds_records(&self) -> bool {
+        self.problem().is_some() && lock(&self.held_at).is_some_and(|at| at.elapsed() < SHOWN)
+    }
+
     /// Returns the answer if it is known, and true if the caller must [refresh](Self::refresh) it.
     pub(super) fn cached(&self, question: &Question) -> Option<(Answer, bool)> {
         if question.wanted != Wanted::Schema {
-            return Some((self.answer(question)?, false));
+            let answer = self.answer(question)?;
+            let subject = question.subject.as_deref().filter(|_| question.wanted == Wanted::EarlierVersions);
+            return Some((
+                answer,
+                subject.is_some_and(|subject| lock(&self.histories).take_due(subject, now_ms())),
+            ));
         }
         let (mut cache, now) = (lock(&self.cache), Instant::now());
         *lock(&self.used_at) = now;
@@ -97,6 +119,15 @@ impl Registry {
     fn answer(&self, question: &Question) -> Option<Answer> {
         match question.wanted {
             Wanted::Schema => lock(&self.cache).answer(question),
+            Wanted::Version => {
+                let listed = lock(&self.histories).schema(question);
+                listed.or_else(|| lock(&self.cache).answer(question))
+            }
+            Wanted::EarlierVersions
+                if question.subject.as_ref().is_some_and(|subject| lock(&self.histories).has(subject)) =>
+            {
+                lock(&self.histories).earlier(question)
+            }
             _ => lock(&self.lists).answer(question),
         }
     }
@@ -117,7 +148,13 @@ impl Registry {
     }
 
     /// Waits for the answer, or else uses an old or a saved schema. A request that has begun continues, so that the retry finds its answer.
-    pub(super) async fn fetch(self: Arc<Self>, question: Question) -> Result<(), String> {
+    pub(super) async fn fetch(self: Arc<Self>, mut question: Question) -> Result<(), String> {
+        if question.wanted == Wanted::Version {
+            if self.answer(&question).is_some() {
+                return Ok(());
+            }
+            question.wanted = Wanted::Schema;
+        }
         let is_silent = self.failure_within(SILENCE).is_some_and(|failure| failure.kind == Kind::Silent);
         let patience = if is_silent { BRIEF } else { PATIENCE };
         let asked = async {
@@ -134,7 +171,12 @@ impl Registry {
             self.failure_within(SILENCE).map_or_else(busy, |failure| failure.text)
         };
         let fetched = timeout_at(tokio::time::Instant::now() + patience, asked).await;
-        fetched.unwrap_or_else(|_| Err(late())).or_else(|text| self.restore(&question).ok_or(text))
+        let fetched =
+            fetched.unwrap_or_else(|_| Err(late())).or_else(|text| self.restore(&question).ok_or(text));
+        if fetched.is_err() && !question.cannot_wait && question.wanted != Wanted::Versions {
+            *lock(&self.held_at) = Some(Instant::now());
+        }
+        fetched
     }
 
     fn lane(&self, question: &Question) -> Arc<Semaphore> {
@@ -209,30 +251,15 @@ impl Registry {
 
     async fn ask_for_ids(&self, question: &Question) -> Result<bool, String> {
         let (asked_ms, subject) = (now_ms(), question.subject.as_deref().unwrap_or_default());
-        let mut ids = match question.wanted {
+        let ids = match question.wanted {
             Wanted::IdOfGuid(guid) => match self.noted(0, self.api.id_of_guid(guid).await)? {
                 Some(id) => vec![id],
                 None => return Ok(false),
             },
-            Wanted::EarlierVersions => {
-                let qualified = lock(&self.cache).qualified(question);
-                let listed = self.api.versions(qualified.as_deref().unwrap_or(subject), true).await;
-                // The subject has at least this version, so an empty list would hide the earlier ones.
-                let hidden = || {
-                    Failure::from(
-                        "it does not list the versions of a subject: let the login read it".to_owned(),
-                    )
-                };
-                self.noted(
-                    question.id,
-                    listed.and_then(|ids| if ids.is_empty() { Err(hidden()) } else { Ok(ids) }),
-                )?
-            }
+            Wanted::EarlierVersions => return self.list_for_rule(question, subject).await.map(|()| true),
             // Only a deployment asks, whose address may be mistyped.
-            _ => self.api.versions(subject, false).await.map_err(|failure| self.explained(failure).text)?,
+            _ => self.list_for_deployment(subject).await.map_err(|failure| self.explained(failure).text)?,
         };
-        // If a lagging server lacks the version, all others are earlier.
-        ids.drain(..ids.iter().position(|id| *id == question.id).map_or(0, |place| place + 1));
         self.saved.write(&lists::key(question), lists::lasts(question, &ids).then_some(&ids));
         lock(&self.lists).insert(question, ids, asked_ms);
         Ok(true)
@@ -240,6 +267,10 @@ impl Registry {
 
     /// Returns `Some` if something old or saved answers the question.
     fn restore(&self, question: &Question) -> Option<()> {
+        let listed = question.subject.as_deref().filter(|_| question.wanted == Wanted::EarlierVersions);
+        if listed.is_some_and(|subject| self.prolong_history(subject)) {
+            return self.answer(question).map(drop);
+        }
         if question.wanted == Wanted::Schema {
             for key in [question.subject.clone().unwrap_or_default(), String::new()]
                 .map(|scope| (question.id, scope))

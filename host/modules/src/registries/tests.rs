@@ -196,3 +196,39 @@ async fn a_registry_that_throttles_is_left_alone_for_a_while() {
     }
     assert!(begun.elapsed().as_secs() >= 5);
 }
+
+#[tokio::test]
+async fn a_version_with_a_missing_reference_is_unusable_and_no_outage() {
+    let mock = Mock::start();
+    let references = json!([{ "name": "a", "subject": "gone", "version": 1 }]);
+    mock.put("/subjects/s/versions?deleted=true", json!([1, 2]));
+    mock.put(
+        "/subjects/s/versions/1?deleted=true",
+        json!({ "id": 1, "schema": "a", "references": references }),
+    );
+    mock.put("/subjects/s/versions/2?deleted=true", json!({ "id": 2, "schema": "b" }));
+    assert_eq!(mock.ask_for(Wanted::EarlierVersions, 2, "s").await, Ok(Answer::Ids(vec![1])));
+    let answer = mock.ask_for(Wanted::Version, 1, "s").await;
+    assert!(matches!(&answer, Ok(Answer::Unusable(text)) if text.contains("lacks a schema")), "{answer:?}");
+    assert!(mock.registries.problems().is_empty());
+}
+
+#[tokio::test]
+async fn a_deleted_version_is_remembered_through_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let restart = || Registries::new(None, Some(folder.path().to_owned())).unwrap();
+    let mut mock = Mock::start();
+    mock.put("/subjects/s/versions?deleted=true", json!([1]));
+    // A registry that was reset repeats the number and the id.
+    for (schema, expected) in [("old", vec![1]), ("new", vec![1, 1 | 1 << 31]), ("new", vec![1, 1 | 1 << 31])]
+    {
+        mock.registries = restart();
+        mock.put("/subjects/s/versions/1?deleted=true", json!({ "id": 1, "schema": schema }));
+        assert_eq!(mock.ask_for(Wanted::EarlierVersions, 0, "s").await, Ok(Answer::Ids(expected)));
+    }
+    mock.registries = restart();
+    lock(&mock.responses).insert("/subjects/s/versions?deleted=true".to_owned(), (503, Value::Null));
+    assert_eq!(mock.ask_for(Wanted::EarlierVersions, 1, "s").await, Ok(Answer::Ids(vec![1 | 1 << 31])));
+    let old = contract::Schema::new(contract::Format::Avro, "old".to_owned(), Vec::new());
+    assert_eq!(mock.ask_for(Wanted::Version, 1 | 1 << 31, "s").await, Ok(Answer::Found(Arc::new(old))));
+}

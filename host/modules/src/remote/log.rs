@@ -16,6 +16,8 @@ pub(crate) struct RemoteLog {
     rules: Arc<Rules>,
     partition: cluster::Partition,
     client: Arc<str>,
+    /// Whether the caller waits for the schemas of a watched rule.
+    pub(crate) may_wait: bool,
     reading: BTreeMap<u32, Reading>,
     /// The last compressed records and their content, because each rule reads them again.
     last: Option<(Attributes, Bytes, Inflated)>,
@@ -38,6 +40,7 @@ impl RemoteLog {
             rules: Arc::clone(rules),
             partition: partition.clone(),
             client: Arc::clone(client),
+            may_wait: false,
             reading: BTreeMap::new(),
             last: None,
         }
@@ -133,6 +136,18 @@ impl Partition for RemoteLog {
 
     fn topic(&mut self) -> Option<String> {
         Some(self.partition.topic.clone())
+    }
+
+    fn may_wait(&mut self) -> bool {
+        self.may_wait
+    }
+
+    fn is_direct_copy(&mut self) -> bool {
+        self.rules.is_exact
+    }
+
+    fn warn(&mut self, problem: &str) {
+        tracing::warn!(topic = self.partition.topic, problem, "a problem has begun");
     }
 
     fn trace(&mut self, line: &str) {

@@ -36,6 +36,8 @@ pub(crate) struct Rules {
     pub(crate) generation: u64,
     /// The id of the copy, once its batches have been judged.
     pub(crate) id: OnceLock<(u64, u64)>,
+    /// The name of the topic that the rules of a copy get, once it is known.
+    pub(crate) name_for_rules: OnceLock<String>,
     /// For each name, the last module that was found to support the topic.
     supported_by: Mutex<BTreeMap<String, Stamp>>,
 }
@@ -70,6 +72,7 @@ impl Rules {
             validates: value(VALIDATION) == Some("records"),
             generation: GENERATIONS.fetch_add(1, Relaxed),
             id: OnceLock::new(),
+            name_for_rules: OnceLock::new(),
             supported_by: Mutex::default(),
         })
     }

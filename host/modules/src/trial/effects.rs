@@ -9,9 +9,11 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_topics::module_keys;
 use verbatim_topics::properties::{DEFAULT_MODULE, module, rules};
 
-use super::{Trial, fates, is_change};
+use super::masks::{Tried, is_also_in_key, lacking};
+use super::{Trial, fate, fates, is_change};
 use crate::keys::{
-    REDACT, REDACT_INVALID, REDACT_PATHS, REGISTRY, REGISTRY_MASK, is_watched, list, masked_paths,
+    REDACT, REDACT_INVALID, REDACT_PATHS, REGISTRY, REGISTRY_MASK, REGISTRY_READABLE, is_watched, list,
+    masked_paths, readable_paths,
 };
 use crate::protections;
 use crate::site::Properties;
@@ -33,6 +35,7 @@ impl Effects<'_> {
     ) -> Result<Vec<String>, Failure> {
         let mut lines = Vec::new();
         let notes = self.try_versions(judge, &mut lines);
+        self.try_recent(judge, &mut lines);
         let together = self.try_chain(alone, &mut lines)?;
         lines.extend(total_loss(&together).map(|what| {
             format!("warning: judging by its recent records, {} would lose all its {what} that are written from now on", self.topic)
@@ -41,6 +44,12 @@ impl Effects<'_> {
             if is_watched(self.before, self.described()) { BTreeSet::new() } else { self.paths(self.before) };
         for path in self.paths(self.after).difference(&known) {
             lines.extend(self.try_path(path, notes.as_deref())?);
+        }
+        for path in readable_paths(self.after, self.described()).unwrap_or_default() {
+            let note = notes.as_deref().and_then(|notes| lacking(notes, path));
+            lines.extend(note.map(|note| {
+                format!("warning: the readable field {path} matches nothing on {}: {note}", self.topic)
+            }));
         }
         if !protections::masks(self.before, REDACT).is_empty()
             && self.described() != REDACT
@@ -82,18 +91,55 @@ impl Effects<'_> {
                 "note: the registry has no subject {subject} yet, has it in another context, or does not show it to this login"
             ));
         }
+        // The rule compares the latest version with the schema of the keys.
+        let of_keys = format!("{}-key", self.topic);
+        let has_masks = self.described() == REGISTRY && !protections::masks(self.after, REGISTRY).is_empty();
+        let mut key = has_masks
+            .then(|| self.trial.module.versions(&keys, &of_keys, now_ms()).ok()?.first().copied())
+            .flatten();
         let mut latest = None;
         for id in ids {
-            Sample::new(Some([&[0][..], &id.to_be_bytes()].concat())).fate(judge);
+            let mut sample = Sample::new(Some(probe(id)));
+            sample.key = key.take().map(probe);
+            sample.fate(judge);
             let (notes, problems): (Vec<_>, Vec<_>) = judge
                 .take_findings()
                 .reports
                 .into_iter()
                 .partition(|(severity, _)| *severity == Severity::Note);
-            lines.extend(problems.into_iter().map(|(_, text)| format!("warning: on {}, {text}", self.topic)));
-            latest.get_or_insert(Vec::from_iter(notes.into_iter().map(|(_, text)| text)));
+            let notes = Vec::from_iter(notes.into_iter().map(|(_, text)| text));
+            let is_shown = latest.is_none() && self.described() == REGISTRY;
+            let remarks = notes.iter().filter(|note| is_shown && !note.contains(" has no field ")).cloned();
+            let warnings = problems.into_iter().map(|(_, text)| text).chain(remarks);
+            lines.extend(warnings.map(|text| format!("warning: on {}, {text}", self.topic)));
+            latest.get_or_insert(notes);
         }
         latest
+    }
+
+    /// Adds what only real records show: the problems of their types, and masked data in their keys.
+    fn try_recent(&self, judge: &mut dyn Judge<Memory>, lines: &mut Vec<String>) {
+        if protections::masks(self.after, self.described()).is_empty() {
+            return;
+        }
+        let mut in_keys = 0;
+        for sample in self.recent {
+            in_keys += usize::from(is_also_in_key(sample, &sample.fate(judge)));
+            let problems =
+                judge.take_findings().reports.into_iter().filter(|(severity, _)| *severity > Severity::Note);
+            for line in problems.map(|(_, text)| format!("warning: on {}, {text}", self.topic)) {
+                if !lines.contains(&line) {
+                    lines.push(line);
+                }
+            }
+        }
+        if in_keys > 0 && !lines.iter().any(|line| line.contains("keys are stored readable")) {
+            lines.push(format!(
+                "warning: {in_keys} of {} recent records of {} have masked data in their key too: keys are stored readable",
+                self.recent.len(),
+                self.topic
+            ));
+        }
     }
 
     /// Returns the fates with all modules of the topic, for the records that these would store now.
@@ -123,7 +169,7 @@ impl Effects<'_> {
                 .iter()
                 .filter_map(|fate| if let Fate::Changed(new) = fate { Some(new) } else { None });
             let violation =
-                masked.find_map(|sample| denial(&sample.fate(present.as_mut())).map(str::to_owned));
+                masked.find_map(|sample| denial(&fate(sample, present.as_mut())).map(str::to_owned));
             lines.extend(violation.map(|text| format!("warning: consumers of {} may not read the masked records, because {REDACT} does not keep types as {REGISTRY} does: {text}", self.topic)));
         }
         Ok(together)
@@ -149,8 +195,14 @@ impl Effects<'_> {
     /// Says what a path matches, by masking nothing else.
     fn try_path(&self, path: &str, notes: Option<&[String]>) -> Result<Option<String>, Failure> {
         let mut only = self.after.clone();
-        only.retain(|key, _| {
-            !key.starts_with("redact.") && key.strip_prefix(REGISTRY_MASK).is_none_or(|own| own == path)
+        // A release may be needed to let the records pass.
+        only.retain(|key, value| {
+            let is_other_mask =
+                key.strip_prefix(REGISTRY_MASK).is_some_and(|own| own != path) && value.trim() != "off";
+            !key.starts_with("redact.")
+                && key != REGISTRY_READABLE
+                && !key.starts_with("schema-registry.optional.")
+                && !is_other_mask
         });
         only.extend(
             [(REDACT_PATHS, path), (REDACT_INVALID, "keep")]
@@ -160,27 +212,32 @@ impl Effects<'_> {
             self.recent.iter().cloned(),
             self.subject(self.trial.module, &only).judge_of(Some(self.topic))?.as_mut(),
         );
-        let (topic, all) = (self.topic, fates.len());
         let has_ids = self.recent.iter().any(|sample| matches!(sample.value.as_deref(), Some([0, ..])));
-        let remedy = if has_ids && self.described() == REDACT {
-            "; for Avro and Protobuf, use bundled:schema-registry with --mask"
-        } else {
-            ""
+        let remedy = match self.described() {
+            REDACT if has_ids => {
+                "; for Avro and Protobuf, use bundled:schema-registry with --mask".to_owned()
+            }
+            REGISTRY => {
+                format!("; if they rightly lack it, deploy with `--config '{REGISTRY}.optional.{path}=true'`")
+            }
+            _ => String::new(),
         };
-        Ok(match (fates.iter().filter(|fate| is_change(fate)).count(), notes) {
-            (0, Some(notes)) => notes
-                .iter()
-                .find(|note| note.ends_with(&format!(" {path}")))
-                .map(|note| format!("warning: {path} matches nothing on {topic}: {note}")),
-            (0, None) if all == 0 => {
-                Some(format!("note: {topic} has no recent records on which {path} could be tried"))
-            }
-            (0, None) => {
-                Some(format!("warning: {path} matches nothing in {all} recent records of {topic}{remedy}"))
-            }
-            (some, _) => Some(format!("note: {path} matches in {some} of {all} recent records of {topic}")),
-        })
+        let is_optional = list(self.after, &format!("{REGISTRY}.optional.{path}")).eq(["true"]);
+        let tried = Tried {
+            topic: self.topic,
+            path,
+            changed: fates.iter().filter(|fate| is_change(fate)).count(),
+            all: fates.iter().filter(|fate| denial(fate).is_none()).count(),
+            notes,
+            remedy: &remedy,
+        };
+        Ok(tried.line().filter(|_| !is_optional || tried.changed > 0))
     }
+}
+
+/// Returns a value that ends right after its id, with which a rule is asked about a schema.
+fn probe(id: u32) -> Vec<u8> {
+    [&[0][..], &id.to_be_bytes()].concat()
 }
 
 fn names(properties: &Properties) -> impl Iterator<Item = &str> {

@@ -29,6 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
@@ -224,6 +225,17 @@ impl CutOver {
             MovingSet::Wave(share) => share.pending(&self.home.placement(route)?).is_empty(),
             _ => route.stage == Stage::Left,
         })
+    }
+
+    /// Returns the records about rules that the gateways of the source have and those of the target lack, if this user may know them.
+    pub async fn rules_left_behind(&self) -> anyhow::Result<Vec<(String, Bytes)>> {
+        if let Err(error) = self.source.read_route().await {
+            return if self.source.store.is_denied().await { Ok(Vec::new()) } else { Err(error) };
+        }
+        // The target has no such topic unless a gateway has served it.
+        _ = self.target.read_route().await;
+        let theirs = self.target.rules();
+        Ok(self.source.rules().into_iter().filter(|(key, _)| !theirs.contains_key(key)).collect())
     }
 
     /// Returns the topics whose clients wait at running gateways for a switch to the target, if this user may know them.

@@ -590,7 +590,8 @@ pub mod verbatim {
             }
             #[allow(unused_unsafe, clippy::all)]
             /// Returns the ids of the subject's versions before the one with this id, the latest first.
-            /// With the id 0, it returns all versions.
+            /// With the id 0, it returns all versions. The last ones may have ids from 2^31 on: the registry has deleted
+            /// them permanently, and only the host still has their schemas.
             #[allow(async_fn_in_trait)]
             pub fn earlier_versions(
                 id: u32,

@@ -49,7 +49,33 @@ pub fn options() -> Options {
 /// Reads the text of a schema.
 pub fn read_schema(text: &str) -> Result<Value, String> {
     // Some editors begin a file with a byte order mark.
-    serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).map_err(unreadable)
+    let mut schema =
+        serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).map_err(unreadable)?;
+    remove_pointer_ids(&mut schema);
+    Ok(schema)
+}
+
+/// Removes each `$id` such as `#/properties/a`, which old generators write. It names nothing that a pointer would not find, and
+/// from draft 2019-09 on, the library skips a subschema that has one.
+fn remove_pointer_ids(schema: &mut Value) {
+    match schema {
+        Value::Array(items) => items.iter_mut().for_each(remove_pointer_ids),
+        Value::Object(members) => {
+            members.retain(|name, value| {
+                name != "$id" || !value.as_str().is_some_and(|id| id.starts_with("#/"))
+            });
+            for (name, value) in members {
+                match (name.as_str(), value) {
+                    ("const" | "enum", _) => {}
+                    ("$defs" | "definitions" | "properties", Value::Object(named)) => {
+                        named.values_mut().for_each(remove_pointer_ids);
+                    }
+                    (_, value) => remove_pointer_ids(value),
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Checks the syntax of a value, without copying it. The limit of 127 levels protects the stack.

@@ -158,7 +158,7 @@ fn refusing(host: &Host, partitions: &[PartitionView]) -> Option<Problem> {
     let undo = match last.module.as_str() {
         DEFAULT_MODULE => format!("restore the previous module: `verbatim module rollback {DEFAULT_MODULE}"),
         module => format!(
-            "store the records without the module: `verbatim module remove {} --topics {}",
+            "store the records unchecked and without the module's masks: `verbatim module remove {} --topics {}",
             quoted(module),
             quoted(&topic.name)
         ),

@@ -14,7 +14,8 @@ use crate::partition::{LocalPartition, Worker};
 
 /// The reason why a request has no plan.
 pub(super) enum Denial {
-    Refused(Refusal, JudgedBy, Vec<RefusedRecord>),
+    /// The last part is the text of the refusal without data, if a rule has worded it.
+    Refused(Refusal, JudgedBy, Vec<RefusedRecord>, Option<String>),
     /// A rule lacks a schema.
     Awaits(Awaited),
     Failed(Failure, Option<JudgedBy>),
@@ -116,7 +117,9 @@ impl Worker {
             },
             Err(Denied::Refused(refusal)) => Err(match judge.awaited() {
                 Some(awaited) => Denial::Awaits(awaited),
-                None => Denial::Refused(refusal, by(), judge.refused_records()),
+                None => {
+                    Denial::Refused(refusal, by(), judge.refused_records(), judge.take_findings().refusal)
+                }
             }),
             Err(Denied::Failed(failure)) => {
                 // A mirror cannot skip a batch, so that it gains nothing from an early end of its retries.

@@ -14,7 +14,7 @@ use crate::hidden::{POLICY_VIOLATION, may_not_compress};
 use crate::registry::Awaited;
 use crate::review::{MAX_REFUSED_RECORDS, RefusedRecord, by_offset, unchanged};
 use crate::rewrite::{MAX_REWRITTEN_LEN, NotRewritten, Rewritten, sealed, too_large};
-use crate::watch::{Findings, Outcome, without_data};
+use crate::watch::{Data, Findings, Outcome};
 use crate::{Call, Denied, Failure, Incoming, MAX_PIECE_LEN, Partition, Placed};
 
 /// Kafka's error code for a record that a broker does not accept.
@@ -26,6 +26,11 @@ pub(super) struct Review<'a> {
     call: &'a Call,
     partition: &'a mut dyn Partition,
     refused: &'a mut Vec<RefusedRecord>,
+    /// The rule's name in its description, and its keys.
+    described: &'a str,
+    keys: &'a [(String, String)],
+    /// The text of the refusal without data.
+    pub(super) shown_refusal: Option<String>,
     /// The bytes that further rewritten batches may have (I7).
     room: usize,
     /// The offset delta of the record on which the rule has trapped.
@@ -36,11 +41,11 @@ pub(super) struct Review<'a> {
 
 /// A rule whose verdicts are only counted.
 pub(super) struct Watched<'a> {
-    pub(super) described: &'a str,
-    pub(super) keys: &'a [(String, String)],
     pub(super) findings: &'a mut Findings,
     /// True once an answer was missing. The rule may refuse further records for that without asking again.
     pub(super) lacks_schema: bool,
+    /// True if the caller judges the request again once a missing answer is there.
+    pub(super) may_wait: bool,
 }
 
 /// The effect of a verdict.
@@ -57,10 +62,23 @@ impl<'a> Review<'a> {
         call: &'a Call,
         partition: &'a mut dyn Partition,
         refused: &'a mut Vec<RefusedRecord>,
+        (described, keys): (&'a str, &'a [(String, String)]),
     ) -> Self {
         let received = usize::try_from(call.len_bytes()).unwrap_or(usize::MAX);
         let room = received.saturating_mul(2).saturating_add(MAX_REWRITTEN_LEN);
-        Self { live, call, partition, refused, room, trapped_on: None, awaited: None, watched: None }
+        Self {
+            live,
+            call,
+            partition,
+            refused,
+            described,
+            keys,
+            shown_refusal: None,
+            room,
+            trapped_on: None,
+            awaited: None,
+            watched: None,
+        }
     }
 
     /// Returns the batch to store.
@@ -98,7 +116,7 @@ impl<'a> Review<'a> {
     fn watch(&mut self, index: u32, header: &Header, plain: &[u8]) -> Result<(), Denied> {
         for (record, (_, bytes)) in Records::new(plain, header.record_count).zip(by_offset(plain)) {
             let record = record.map_err(|error| malformed(index, &error))?;
-            let verdict = self.ask(&record, timestamp(header, &record), bytes.len())?;
+            let verdict = self.ask(&record, timestamp(header, &record), bytes)?;
             let (awaited, blocking) = (self.live.take_awaited(), self.live.take_blocking());
             let effect = blocking.map_or_else(
                 || self.effect(verdict, &record, bytes),
@@ -107,25 +125,38 @@ impl<'a> Review<'a> {
             let Some(watched) = &mut self.watched else { break };
             let is_open = awaited.is_some() || watched.lacks_schema && matches!(effect, Effect::Refuses(..));
             if let Some(awaited) = awaited.filter(|_| !watched.lacks_schema) {
-                awaited.prefetch();
                 watched.lacks_schema = true;
+                if watched.may_wait {
+                    return Err(self.wait_for(awaited));
+                }
+                awaited.prefetch();
             }
-            let is_declared = |word: &str| {
-                watched.keys.iter().any(|(_, value)| value.contains(word)) || self.live.has_in_schemas(word)
-            };
             let (outcome, reason) = match effect {
                 _ if is_open => (Outcome::Skip, "a schema had not been fetched yet".to_owned()),
                 Effect::Keeps => (Outcome::Accept, String::new()),
                 Effect::Replaces(new) => {
                     (if new.is_empty() { Outcome::Drop } else { Outcome::Change }, String::new())
                 }
-                Effect::Refuses(_, message) => {
-                    (Outcome::Refuse, without_data(watched.described, &message, bytes, is_declared))
-                }
+                Effect::Refuses(_, message) => (
+                    Outcome::Refuse,
+                    Data::of(bytes).reason(self.described, &message, |word| self.is_declared(word)),
+                ),
             };
-            watched.findings.count(outcome, reason, 1);
+            if let Some(watched) = &mut self.watched {
+                watched.findings.count(outcome, reason, 1);
+            }
         }
         Ok(())
+    }
+
+    fn is_declared(&self, word: &str) -> bool {
+        self.keys.iter().any(|(_, value)| value.contains(word)) || self.live.has_in_schemas(word)
+    }
+
+    fn wait_for(&mut self, awaited: Awaited) -> Denied {
+        let text = format!("{} has not been fetched yet", awaited.question);
+        self.awaited = Some(awaited);
+        Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text))
     }
 
     /// Judges the records of a batch. Returns those to store, unless they are the same.
@@ -136,15 +167,13 @@ impl<'a> Review<'a> {
             let Some(record) = records.next() else { break };
             let record = record.map_err(|error| malformed(index, &error))?;
             let bytes = before.get(..before.len().saturating_sub(records.rest().len())).unwrap_or_default();
-            let verdict = self.ask(&record, timestamp(header, &record), bytes.len());
+            let verdict = self.ask(&record, timestamp(header, &record), bytes);
             if let Some(awaited) = self.live.take_awaited().filter(|_| verdict.is_ok()) {
                 // The batch is lost anyway if an earlier record is invalid.
                 if code.is_some() {
                     break;
                 }
-                let text = format!("{} has not been fetched yet", awaited.question);
-                self.awaited = Some(awaited);
-                return Err(Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text)));
+                return Err(self.wait_for(awaited));
             }
             if let Some(text) = self.live.take_blocking().filter(|_| verdict.is_ok()) {
                 if code.is_some() {
@@ -170,6 +199,11 @@ impl<'a> Review<'a> {
                     }
                 }
                 Effect::Refuses(refused_as, message) => {
+                    if code.is_none() {
+                        let shown = Data::of(bytes)
+                            .hidden_in(self.described, &message, |word| self.is_declared(word));
+                        self.shown_refusal = Some(self.placed(header, record.offset_delta, &shown));
+                    }
                     code.get_or_insert(refused_as);
                     self.refused.push(RefusedRecord { offset_delta: record.offset_delta, message });
                 }
@@ -181,14 +215,17 @@ impl<'a> Review<'a> {
         }
     }
 
-    fn ask(&mut self, record: &Record<'_>, timestamp: i64, len: usize) -> Result<Verdict, Failure> {
+    fn ask(&mut self, record: &Record<'_>, timestamp: i64, bytes: &[u8]) -> Result<Verdict, Failure> {
         let headers = Vec::from_iter(record.headers.map(|one| (String::from_utf8_lossy(one.key), one.value)));
         let headers = Vec::from_iter(headers.iter().map(|(key, value)| HeaderParam { key, value: *value }));
-        self.live.judge(
-            RecordParam { key: record.key, value: record.value, headers: &headers },
-            timestamp,
-            len,
-        )
+        let shown = RecordParam { key: record.key, value: record.value, headers: &headers };
+        match self.live.judge(shown, timestamp, bytes.len()) {
+            // The author of a rule sees all of a panic in tests.
+            Err(Failure::Trap { text }) if self.partition.has_real_records() => {
+                Err(self.live.hide_in_panic(&text, &Data::of(bytes)))
+            }
+            verdict => verdict,
+        }
     }
 
     fn effect(&self, verdict: Verdict, record: &Record<'_>, bytes: &[u8]) -> Effect {
@@ -220,14 +257,16 @@ impl<'a> Review<'a> {
 
     /// Describes the refused records by the first one.
     fn refusal(&self, code: u16, header: &Header) -> Refusal {
-        let first = self.refused.first().map(|RefusedRecord { offset_delta, message }| {
-            let offset = header.base_offset.saturating_add((*offset_delta).into());
-            match self.call.policy.exact {
-                true => format!("the record at offset {offset}: {message}"),
-                false => format!("record {offset_delta} of the batch: {message}"),
-            }
-        });
-        Refusal::new(Reason::Other(code), bounded(first.unwrap_or_default()))
+        let first = self.refused.first().map(|first| self.placed(header, first.offset_delta, &first.message));
+        Refusal::new(Reason::Other(code), first.unwrap_or_default())
+    }
+
+    fn placed(&self, header: &Header, offset_delta: i32, message: &str) -> String {
+        let offset = header.base_offset.saturating_add(offset_delta.into());
+        bounded(match self.call.policy.exact {
+            true => format!("the record at offset {offset}: {message}"),
+            false => format!("record {offset_delta} of the batch: {message}"),
+        })
     }
 }
 

@@ -14,6 +14,7 @@ use super::super::{Engine, LoadError};
 use crate::Failure;
 use crate::registry::Awaited;
 use crate::rewrite::MAX_REWRITTEN_LEN;
+use crate::watch::Data;
 
 /// A rule with the host's functions linked in.
 pub(in super::super) struct Linked {
@@ -81,6 +82,15 @@ impl Live {
         state.handed_over.add_records(len);
         state.last_line.clear();
         self.record_path.call_judge(&mut self.store, record, timestamp).map_err(|error| self.failure(&error))
+    }
+
+    /// Takes a record's values out of the last line before a trap, which is the text of a panic, and returns the failure.
+    pub(super) fn hide_in_panic(&mut self, trap: &str, data: &Data) -> Failure {
+        let state = self.store.data_mut();
+        state.lines.iter_mut().for_each(|line| *line = data.values_hidden_in(line));
+        let said = format!("`{}`", state.last_line.escape_debug());
+        let shown = format!("`{}`", data.values_hidden_in(&state.last_line).escape_debug());
+        Failure::Trap { text: trap.replacen(&said, &shown, 1) }
     }
 
     /// Offers a registry for the records that follow, or none. Returns the previous one.

@@ -209,7 +209,7 @@ async fn check_records(
     source: SourcePosition,
 ) -> Result<(), PartitionError> {
     let context = &task.context;
-    let remote = configured.remote(&task.copy, ours.end, source);
+    let remote = configured.remote((&task.partition.topic, &task.copy), ours.end, source);
     let mut audit = Audit {
         source: PartitionAt { cluster: &context.source, partition: &task.partition },
         copy: PartitionAt { cluster: &context.target, partition: &task.copy },

@@ -255,7 +255,9 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         if let Some(admission) = self.writer.direct.config.admission() {
-            let remote = self.writer.configured.remote(&self.task.copy, self.writer.at.end, self.source);
+            let names = (self.task.partition.topic.as_str(), &self.task.copy);
+            let mut remote = self.writer.configured.remote(names, self.writer.at.end, self.source);
+            remote.aborted.extend_from_slice(&piece.aborted);
             let judged = admission
                 .judge(&remote, piece.batches.clone())
                 .await

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use verbatim_client::cluster::{
+    Cluster, ClusterError, Partition, Setting, TopicInfo, TopicSettings, Topics, id_text,
+};
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::direct::{self, TargetAbilities};
@@ -19,7 +21,7 @@ use crate::mirror::promoted::{LastSeen, end_at_promotion, is_stranded};
 use crate::mirror::status::StatusRegistry;
 use crate::mirror::target::{Copies, Missing, Target, TopicSync, count, is_promoted};
 use crate::mirror::topic::Topic;
-use crate::mirror::{left_out, lineage};
+use crate::mirror::{left_out, lineage, module_trial};
 use crate::requests::PartitionAt;
 use crate::{concurrently, configs};
 
@@ -163,7 +165,24 @@ impl Planner<'_> {
         ours.replicas = replicas.or(ours.replicas);
         findings.items.extend(self.settings(planned, source, ours, &denied).await);
         self.records(planned, &copy, starts, findings);
+        findings.direct_notes.extend(self.try_modules(info, topic, &copy).await);
         Ok(())
+    }
+
+    /// Tries the modules that a copy has, or would get.
+    async fn try_modules(&self, info: &TopicInfo, topic: &Topic, copy: &TopicSettings) -> Vec<DirectNote> {
+        let Some(direct) = self.admin.direct() else { return Vec::new() };
+        let mut copy = copy.clone();
+        for (key, value) in self.config.target_config.iter() {
+            copy.all.insert(key.to_owned(), Setting::new(Some(value), None));
+        }
+        let lines =
+            Box::pin(module_trial::run(&direct.config, self.source, info, (&topic.copy, &copy))).await;
+        let note = |line: String| match line.strip_prefix("note: ") {
+            Some(text) => DirectNote::Caveat(text.to_owned()),
+            None => DirectNote::Danger(line),
+        };
+        lines.into_iter().map(note).collect()
     }
 
     /// Checks that the records of a topic can be copied. Returns false if an ordinary topic would become the copy.

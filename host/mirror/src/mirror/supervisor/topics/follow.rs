@@ -9,6 +9,7 @@ use crate::configs::{self, is_copy};
 use crate::inventory::{ALL, Item, Kind, State};
 use crate::mirror::context::MirrorContext;
 use crate::mirror::lineage;
+use crate::mirror::module_trial;
 use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use crate::mirror::target::{Missing, count, is_promoted};
 use crate::mirror::topic::{End, Topic};
@@ -114,6 +115,7 @@ impl Check<'_> {
         topic.learn_copy(&copy);
         if self.running == 0 {
             lineage::check_report((&context.source, &topic_sync), topic, &copy).await?;
+            self.try_modules(context, &copy).await;
         }
         let copy = learned.copy.insert(copy);
         let source =
@@ -133,6 +135,16 @@ impl Check<'_> {
         let items = compared.differences.into_iter().chain(refused).chain([others]);
         learned.configs = Some(items.map(|item| item.of(&info.name)).collect());
         Ok(())
+    }
+
+    async fn try_modules(&self, context: &MirrorContext, copy: &TopicSettings) {
+        let Some(direct) = context.admin.direct() else { return };
+        let info = self.facts.info;
+        for line in
+            Box::pin(module_trial::run(&direct.config, &context.source, info, (&self.topic.copy, copy))).await
+        {
+            context.registry.note(&info.name, line.trim_start_matches("note: "));
+        }
     }
 
     /// Returns the reason why the source's configs and partitions may be those of another topic of the same name. They

@@ -8,7 +8,14 @@ use crate::direct::records::Stage;
 use crate::mirror::partition_error::PartitionError;
 
 const MODE: &str = ".verbatim.mode";
-const MASK: &str = "schema-registry.mask.";
+/// The beginnings of the keys that mask fields, and of those with which an operator answers a problem of that rule.
+const CHANGEABLE: [&str; 5] = [
+    "schema-registry.mask.",
+    "schema-registry.readable",
+    "schema-registry.optional.",
+    "schema-registry.invalid",
+    "schema-registry.unusable",
+];
 
 impl DirectTarget {
     /// Stores such keys of `--target-config` for a copy whose state has just been read, and returns them.
@@ -38,7 +45,7 @@ impl DirectTarget {
         let changes = self.wanted.iter().filter(|(key, wanted)| match (value(key), wanted.as_str()) {
             (Some("watch"), "enforce") if key.ends_with(MODE) => true,
             (Some(_), "off") => false,
-            (found, wanted) => key.starts_with(MASK) && found != Some(wanted),
+            (found, wanted) => CHANGEABLE.iter().any(|start| key.starts_with(start)) && found != Some(wanted),
         });
         changes.map(|(key, wanted)| (key.clone(), Some(wanted.clone()))).collect()
     }
