@@ -1,5 +1,6 @@
 //! Compares the routes from Java's clients to one broker: `direct`, `gateway`, the gateway with `tls`, with the rule `json-schema` or
-//! with `schema-registry` for `avro`, `avro-id` and `avro-mask`, and `kroxylicious` without a filter.
+//! with `schema-registry` for `avro`, `avro-id` and `avro-mask`, `kroxylicious` without a filter, and
+//! `krox-schema`, which is Kroxylicious with its validation of the same JSON Schema.
 //! The part `native` measures both validators without WebAssembly.
 //! The part `switch` compares a gateway with `--target` before a switch, between two waves, and afterwards.
 //! The values are 1 KiB of JSON or Avro, and latency is measured at 1,000 of them per second. The part `idle`
@@ -58,6 +59,8 @@ const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "i
     {"name": "note", "type": "string"}]}"#;
 /// The routes with a rule, and their schemas.
 const RULES: [(&str, &str); 2] = [("json-schema", SCHEMA), ("avro", AVRO)];
+
+const VALIDATING_PEER: &str = "krox-schema";
 
 /// The routes with the rule `schema-registry`, and the options of their deployments.
 const WITH_REGISTRY: [(&str, &[&str]); 3] = [
@@ -139,9 +142,11 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     routes.extend(own.map(|name| route(name, gateway.address(), Some(gateway.process()))));
     let secured = is_selected("tls").then(|| with_tls(kafka, &[])).transpose()?;
     routes.extend(secured.iter().map(|one| route("tls", one.address(), Some(one.process()))));
-    let peer = if is_selected("kroxylicious") { kroxylicious(kafka)? } else { None };
-    routes
-        .extend(peer.iter().map(|(address, running)| route("kroxylicious", *address, Some(running.0.id()))));
+    let needs_registry =
+        WITH_REGISTRY.iter().any(|(name, _)| is_selected(name)) || is_selected(VALIDATING_PEER);
+    let registry = needs_registry.then(|| Registry::start()?.context("no registry")).transpose()?;
+    let peers = kroxylicious(kafka, registry.as_ref())?;
+    routes.extend(peers.iter().map(|(name, address, running)| route(name, *address, Some(running.0.id()))));
     if routes.len() == 1 {
         return gateway.stop().map(|()| Vec::new());
     }
@@ -154,9 +159,8 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
             &["bundled:json-schema", "--schema", &schema.path().to_string_lossy()],
         )?;
     }
-    let (mut registry, mut id) = (None, 0);
+    let mut id = 0;
     for (name, options) in WITH_REGISTRY.into_iter().filter(|(name, _)| is_selected(name)) {
-        registry = registry.map_or_else(Registry::start, |running| Ok(Some(running)))?;
         let registry = registry.as_ref().context("no registry")?;
         deploy(
             &gateway,
@@ -169,10 +173,7 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
     }
     take_turns(&broker, &mut routes, rounds, Clients::start(percent, id)?)?;
     let judged = gateway.metric(r#"verbatim_gateway_batches_total{verdict="accepted"}"#)?;
-    ensure!(
-        (judged > 0) == (registry.is_some() || is_selected("json-schema")),
-        "the rules have judged {judged} batches"
-    );
+    ensure!((judged > 0) == (id > 0 || is_selected("json-schema")), "the rules have judged {judged} batches");
     print_table(&routes);
     println!("the gateway's largest memory: {} MiB", gateway.status_kib("VmHWM")? / 1_024);
     gateway.stop().map(|()| routes)
@@ -235,15 +236,42 @@ fn file_with(text: &str) -> anyhow::Result<NamedTempFile> {
     Ok(fs::write(&file, text).map(|()| file)?)
 }
 
-fn kroxylicious(kafka: &Kafka) -> anyhow::Result<Option<(SocketAddr, Killed)>> {
-    let Some(tool) = tools::for_part("Kroxylicious", || tools::find("kroxylicious-unfiltered"))? else {
-        return Ok(None);
-    };
-    let address = free_ports()?;
-    let running =
-        Killed(Command::new(tool.program()).args([kafka.bootstrap(), address.to_string()]).spawn()?);
-    wait_for("start of Kroxylicious", PATIENCE, || Ok(TcpStream::connect(address).ok()))?;
-    Ok(Some((address, running)))
+/// Starts the selected proxies of Kroxylicious, if it is installed.
+fn kroxylicious(
+    kafka: &Kafka,
+    registry: Option<&Registry>,
+) -> anyhow::Result<Vec<(&'static str, SocketAddr, Killed)>> {
+    let mut all = Vec::new();
+    for name in ["kroxylicious", VALIDATING_PEER].into_iter().filter(|name| is_selected(name)) {
+        let Some(tool) = tools::for_part("Kroxylicious", || tools::find("kroxylicious"))? else { break };
+        let address = free_ports()?;
+        let mut command = Command::new(tool.program());
+        command.args([kafka.bootstrap(), address.to_string()]);
+        if let Some(registry) = registry.filter(|_| name == VALIDATING_PEER) {
+            let (url, id) = registry.register_natively(SCHEMA)?;
+            command.args([name, &url, &id.to_string()]);
+        }
+        let running = Killed(command.spawn()?);
+        wait_for("start of Kroxylicious", PATIENCE, || Ok(TcpStream::connect(address).ok()))?;
+        if name == VALIDATING_PEER {
+            check_validation(kafka, address)?;
+        }
+        all.push((name, address, running));
+    }
+    Ok(all)
+}
+
+/// Fails unless the proxy refuses JSON that violates the schema, because otherwise its cost would mean nothing.
+fn check_validation(kafka: &Kafka, proxy: SocketAddr) -> anyhow::Result<()> {
+    let broker = bench::client(kafka)?;
+    bench::create_topic(&broker, VALIDATING_PEER, 1)?;
+    let kcat = tools::find("kcat")?.context("no kcat")?;
+    let written = kcat.output(&["-b", &proxy.to_string(), "-P", "-t", VALIDATING_PEER], br#"{"id": 1}"#)?;
+    ensure!(
+        written.stderr.contains("validate record"),
+        "Kroxylicious has not refused an invalid record: {written}"
+    );
+    bench::delete_topic(&broker, VALIDATING_PEER)
 }
 
 /// The program `tools/gateway/Measure.java`.

@@ -1,14 +1,14 @@
 #!/bin/sh
 # Installs the proxy Kroxylicious into target/tools/kroxylicious with Maven (the version is in kroxylicious/pom.xml).
-# In target/tools/bin, kroxylicious-unfiltered starts kroxylicious/Unfiltered.java.
+# In target/tools/bin, kroxylicious starts kroxylicious/Kroxylicious.java.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
-set -- "$0" "$here/kroxylicious/pom.xml" "$here/kroxylicious/Unfiltered.java"
+set -- "$0" "$here/kroxylicious/pom.xml" "$here/kroxylicious/Kroxylicious.java"
 ! current kroxylicious "$@" || exit 0
 have mvn || fail "Maven (mvn) is not installed; the benchmark will run without Kroxylicious"
 
-say "downloading Kroxylicious with Maven (about 30 MB)"
+say "downloading Kroxylicious with Maven"
 folder="$tools/kroxylicious"
 rm -rf "$folder"
 limit 600 mvn --batch-mode --quiet --file "$2" dependency:copy-dependencies -DincludeScope=runtime \
@@ -17,5 +17,5 @@ limit 600 mvn --batch-mode --quiet --file "$2" dependency:copy-dependencies -Din
 javac -proc:none -d "$folder" -cp "$folder/*" "$3"
 
 options="-Dio.netty.leakDetection.level=disabled -Dorg.slf4j.simpleLogger.defaultLogLevel=error"
-launcher kroxylicious-unfiltered "java $options -cp \"\$tools/kroxylicious:\$tools/kroxylicious/*\" Unfiltered"
+launcher kroxylicious "java $options -cp \"\$tools/kroxylicious:\$tools/kroxylicious/*\" Kroxylicious"
 done_with kroxylicious "$@"

@@ -14,6 +14,11 @@
       <version>0.12.0</version>
     </dependency>
     <dependency>
+      <groupId>io.kroxylicious</groupId>
+      <artifactId>kroxylicious-record-validation</artifactId>
+      <version>0.12.0</version>
+    </dependency>
+    <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
       <version>2.0.17</version>

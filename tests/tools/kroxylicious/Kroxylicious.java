@@ -7,11 +7,25 @@ import io.kroxylicious.proxy.service.ClusterNetworkAddressConfigProviderService;
 import io.kroxylicious.proxy.service.HostPort;
 import java.util.Optional;
 
-/** Runs Kroxylicious without a filter: BROKER LISTEN. Broker 1 gets the port after that of LISTEN. */
+/**
+ * Runs Kroxylicious: BROKER LISTEN [TOPIC REGISTRY ID]. Broker 1 gets the port after that of LISTEN. The further arguments add the
+ * filter that validates the values of a topic against the JSON Schema with this global id in Apicurio Registry.
+ */
 @SuppressWarnings("removal")
-public final class Unfiltered {
+public final class Kroxylicious {
     public static void main(String[] arguments) {
-        var configuration = new ConfigParser().parseConfiguration("""
+        String filter = arguments.length == 2 ? "" : """
+                defaultFilters: [validation]
+                filterDefinitions:
+                  - name: validation
+                    type: RecordValidation
+                    config:
+                      rules:
+                        - topicNames: ["%s"]
+                          valueRule:
+                            schemaValidationConfig: {apicurioRegistryUrl: "%s", apicurioGlobalId: %s}
+                """.formatted(arguments[2], arguments[3], arguments[4]);
+        var configuration = new ConfigParser().parseConfiguration(filter + """
                 virtualClusters:
                   - name: measured
                     targetCluster: {bootstrapServers: "%s"}
