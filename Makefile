@@ -26,7 +26,7 @@ BENCH ?= *
 FUZZ_SECONDS ?= 60
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quick core demo demo-kafka prepare test test-system check tools soak fuzz bench plot lint docs book package portable binary wheel deb image clean
+.PHONY: help setup build quick core demo demo-kafka prepare test test-system test-computing check tools soak fuzz bench plot lint docs book package portable binary wheel deb image clean
 
 help: ## list the commands
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -62,6 +62,9 @@ test: ## test the crates, the modules, simulated migrations, and each main job w
 test-system: tools ## run all other tests except the long ones: more clients, secured clusters and faults
 	@$(MAKE) --no-print-directory quick
 	@$(COUNTED) sh tests/tools/test.sh system
+
+test-computing: ## run only the simulation and the tests inside the schema rules, which the two above leave out with COMPUTING=apart
+	@$(COUNTED) sh tests/tools/test.sh computing
 
 prepare: setup ## compile the tests without running them
 	$(CARGO) test $(QUICK) --timings --no-run --test '*'

@@ -1,6 +1,7 @@
 #!/bin/sh
-# test.sh main|system: runs the tests of `make test` or of `make test-system`. Both select by the same list, one with and the
+# test.sh main|system|computing: runs the tests of `make test` or of `make test-system`. Both select by the same list, one with and the
 # other one without its tests, so that no test falls between them.
+# With COMPUTING=apart, both leave the tests that only compute to `test.sh computing`, which can run while others wait.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 cd "$workspace" || exit
@@ -24,6 +25,10 @@ program=$(${CARGO:-cargo} test --locked --profile quick --workspace --test suite
 suites() (cd tests && $permit_timing "$program" $timing "$@")
 without() { printf -- '--skip %s ' "$@"; }
 
+is_apart() { [ "${COMPUTING:-}" = apart ]; }
+simulated() { ${CARGO:-cargo} test --locked --profile quick --workspace --quiet --test simulation -- --list | sed -n 's/: test$//p'; }
+rule_tests() { timed_tests --manifest-path guest/bundled-rules/Cargo.toml --target-dir target/guest --test rule; }
+
 for filter in $main $switching; do
     suites --list "$filter" | grep ': test$' >/dev/null || fail "no test is named $filter; correct the list in $0"
 done
@@ -31,15 +36,20 @@ done
 # shellcheck disable=SC2046,SC2086
 case $1 in
 main)
-    timed_tests --profile quick --tests || status=$?
+    # Cargo cannot leave out a program of tests, so those of the simulation are skipped by their names.
+    timed_tests --profile quick --tests -- --exact $(if is_apart; then without $(simulated); fi) || status=$?
     ${CARGO:-cargo} test --locked --profile quick --workspace --no-fail-fast --doc || status=$?
     suites --test-threads 2 $main || status=$?
     ;;
 system)
     suites $(without $main $switching) || status=$?
     suites --test-threads 2 $(without $main) $switching || status=$?
-    timed_tests --manifest-path guest/bundled-rules/Cargo.toml --target-dir target/guest --test rule || status=$?
+    is_apart || rule_tests || status=$?
     ;;
-*) fail "choose main or system" ;;
+computing)
+    timed_tests --profile quick --test simulation || status=$?
+    rule_tests || status=$?
+    ;;
+*) fail "choose main, system or computing" ;;
 esac
 exit "$status"
