@@ -122,7 +122,8 @@ impl Link {
     /// Gives all topics but internal ones the configs of their creation, if that is due.
     pub(super) fn reset_configs(&mut self) -> anyhow::Result<()> {
         let (mut state, mut request) = (self.shared.state(), IncrementalAlterConfigsRequest::default());
-        if state.last_reset.is_some_and(|last| last.elapsed() < RESET_INTERVAL) {
+        // A cut-over has to fit between two resets, also on a busy machine. A real operator leaves it minutes.
+        if state.last_reset.is_some_and(|last| last.elapsed() < RESET_INTERVAL * state.resets) {
             return Ok(());
         }
         for (topic, history) in state.histories.iter().filter(|(topic, _)| !topic.starts_with("__")) {
@@ -141,6 +142,7 @@ impl Link {
             return Ok(());
         }
         state.last_reset = Some(Instant::now());
+        state.resets += 1;
         drop(state);
         self.shared.refuse("changed configs");
         self.broker.call(&request, 1).map(drop)

@@ -83,7 +83,7 @@ pub struct Profile {
     pub shows_broker_config: fn(&str) -> bool,
     /// The values that are reported for configs without an override.
     pub defaults: &'static [(&'static str, &'static str)],
-    /// True if topics get the configs of their creation again every two seconds.
+    /// True if topics get the configs of their creation again, after two seconds and then ever more rarely.
     pub resets_configs: bool,
     /// The keys of all APIs with their lowest and highest versions, if the service has a table of its own.
     pub table: Option<&'static [(i16, i16, i16)]>,
