@@ -44,6 +44,7 @@ fn a_masked_copy_works_like_a_gateway() -> anyhow::Result<()> {
     };
     copies.a_typo_is_named_and_fails_the_verification()?;
     copies.a_backlog_is_watched()?;
+    copies.the_masks_of_redact_are_verified()?;
     copies.a_renamed_copy_gets_past_aborted_and_invalid_records()
 }
 
@@ -94,6 +95,22 @@ impl Copies {
         let strategy = format!("{KEY}.value.subject.name.strategy=RecordNameStrategy");
         says(self.once(&format!("--topics events {strategy} {KEY}.mask.$.crad=auto")), 0, &[])?;
         says(self.verify("--topics events"), 1, &["does not declare the masked field $.crad"]).map(drop)
+    }
+
+    fn the_masks_of_redact_are_verified(&self) -> anyhow::Result<()> {
+        let redact = "--module redact=bundled:redact --target-config produce.module=redact \
+                      --target-config produce.at.offset.rewrite=allow --target-config redact.mask.json=$.card";
+        for (topic, options) in [("redacted", redact), ("plain", "")] {
+            bench::create_topic(&self.source, topic, 1)?;
+            send(&self.source, topic, "1", &[format!(r#"{{"card":"{CARD}"}}"#).as_bytes()])?;
+            says(
+                verbatim(&format!("mirror --direct --once {} --topics {topic} {options}", self.clusters)),
+                0,
+                &[],
+            )?;
+        }
+        let expected = ["plain-0: diverged", "the copy has no mask", "1 redacted"];
+        says(self.verify("--topics redacted,plain"), 1, &expected).map(drop)
     }
 
     fn a_backlog_is_watched(&self) -> anyhow::Result<()> {

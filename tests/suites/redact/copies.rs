@@ -66,7 +66,11 @@ fn mirror(source: &Source, host: &Host) -> anyhow::Result<()> {
 
 /// Checks that the verdict is `redacted` if this is allowed, otherwise `diverged`.
 fn the_verifier_says_so(source: &Source, host: &Host) -> anyhow::Result<()> {
-    for (flags, verdict, code) in [(&["--allow-redacted"][..], "redacted", 0), (&[], "diverged", 1)] {
+    for (flags, verdict, code) in [
+        (&["--allow-redacted"][..], "redacted", 0),
+        (&["--require-masked"], "redacted", 0),
+        (&[], "diverged", 1),
+    ] {
         let sides = ["--source", &source.kafka.bootstrap(), "--target", &host.bootstrap()];
         let mut command = Command::new(programs::verbatim()?);
         command.args(["verify", "--output", "json", "--topics", TOPIC]).args(sides).args(flags);
