@@ -61,7 +61,6 @@ struct State {
     /// For each topic, its configs at the creation and after each change by a client.
     histories: BTreeMap<String, Vec<Configs>>,
     last_reset: Option<Instant>,
-    resets: u32,
     /// The number of requests by the key of their API.
     requests: BTreeMap<i16, usize>,
     /// For each partition, the offset from which batches are held back.

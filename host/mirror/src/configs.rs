@@ -170,6 +170,18 @@ fn chosen_earlier(copy: &TopicSettings) -> BTreeMap<String, String> {
     chosen.filter(|(name, value)| copy.value(name) == Some(value)).collect()
 }
 
+/// Returns true if a change only makes an override of a default that both topics have.
+///
+/// A broker hides the default of `retention.ms` while a copy overrides it. If a tool keeps removing that override, the mirror
+/// sees the default and needs no change, while any look just after its repair would ask for this one.
+pub(crate) fn pins_default((name, value): &Change, source: &TopicSettings, copy: &TopicSettings) -> bool {
+    let inherits = |topic: &TopicSettings| {
+        let inherited = topic.all.get(name).filter(|one| !one.is_override).and_then(|one| one.value.as_ref());
+        inherited.zip(value.as_ref()).is_some_and(|(inherited, value)| is_same(inherited, value))
+    };
+    inherits(source) && inherits(copy)
+}
+
 /// Returns the `min.insync.replicas` that an operator may have set at a copy. Only mirrors set those of a direct copy, which
 /// reports the defaults of its cluster itself.
 fn own_min_insync(copy: Topic<'_>, at: AtTarget<'_>) -> Option<i32> {

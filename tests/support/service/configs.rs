@@ -122,8 +122,7 @@ impl Link {
     /// Gives all topics but internal ones the configs of their creation, if that is due.
     pub(super) fn reset_configs(&mut self) -> anyhow::Result<()> {
         let (mut state, mut request) = (self.shared.state(), IncrementalAlterConfigsRequest::default());
-        // A cut-over has to fit between two resets, also on a busy machine. A real operator leaves it minutes.
-        if state.last_reset.is_some_and(|last| last.elapsed() < RESET_INTERVAL * state.resets) {
+        if state.last_reset.is_some_and(|last| last.elapsed() < RESET_INTERVAL) {
             return Ok(());
         }
         for (topic, history) in state.histories.iter().filter(|(topic, _)| !topic.starts_with("__")) {
@@ -142,7 +141,6 @@ impl Link {
             return Ok(());
         }
         state.last_reset = Some(Instant::now());
-        state.resets += 1;
         drop(state);
         self.shared.refuse("changed configs");
         self.broker.call(&request, 1).map(drop)

@@ -58,6 +58,15 @@ fn a_copy_follows_the_effective_values_whatever_their_origin() {
 }
 
 #[test]
+fn only_a_default_of_both_topics_is_pinned() {
+    let retention = |own, default| settings(&[("retention.ms", own, Some(default))]);
+    let change = ("retention.ms".to_owned(), Some("7".to_owned()));
+    assert!(pins_default(&change, &retention(None, "7"), &retention(None, "7")));
+    assert!(!pins_default(&change, &retention(None, "7"), &retention(None, "3")));
+    assert!(!pins_default(&change, &retention(Some("7"), "7"), &retention(None, "7")));
+}
+
+#[test]
 fn min_insync_replicas_follows_as_far_as_the_replicas_allow() {
     let min = |own, default| settings(&[(MIN_INSYNC, own, Some(default))]);
     let copy = min(None, "1");

@@ -54,7 +54,8 @@ impl Inspector {
                     .filter(is_meant)
                     .any(|item| item.state == State::Different && item.source_value == *value)
             };
-            if let Some((name, _)) = compared.changes.iter().find(|change| !is_refused(change)) {
+            let is_due = |change: &&_| !is_refused(change) && !configs::pins_default(change, configs, &copy);
+            if let Some((name, _)) = compared.changes.iter().find(is_due) {
                 return Ok(Some(format!(
                     "{name} of {topic} differs from its source; if the target keeps its own value, accept that with --target-config"
                 )));
