@@ -3,6 +3,7 @@
 //! The parts of a test share these brokers. Most run at the same time, so that their mirrors also share a consumer group.
 
 mod absent;
+mod chains;
 mod changes;
 mod compare;
 mod existing;
@@ -28,7 +29,7 @@ use verbatim_tests::{bench, not_run, soak, wait_for};
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// The parts of a short run.
-const SHORT: [&str; 5] = ["source", "admin", "existing", "truncated", "faults"];
+const SHORT: [&str; 6] = ["source", "admin", "existing", "truncated", "chains", "faults"];
 
 /// The settings of the target, after [`LIVELY`]. Its brokers quickly forget producers whose records are old, and a busy
 /// machine rarely causes an election.
@@ -64,7 +65,7 @@ struct Scene {
 
 fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
     let mut random = Random::announced(thread::current().name().unwrap_or("direct"));
-    let seeds @ [_, _, _, _] = std::array::from_fn(|_| random.below(1 << 31));
+    let seeds @ [_, _, _, _, _] = std::array::from_fn(|_| random.below(1 << 31));
     let Some(consumers) = Consumers::find()? else { return Ok(()) };
     let Some(target) = Target::start(3, &[LIVELY, TARGET, settings].concat(), Some(seeds[0]))? else {
         return Ok(());
@@ -78,8 +79,10 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
         together(vec![("absent", Box::new(|| absent::a_late_replica_loses_its_fillers(&mut scene)))]);
     let continued =
         together(vec![("truncated", Box::new(|| absent::a_truncated_replica_delays_no_filler(&mut scene)))]);
+    let chained =
+        together(vec![("chains", Box::new(|| chains::keep_offsets_and_replicas(&mut scene, seeds[4])))]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);
-    let failures = [copied, cleaned, continued, survived].into_iter().filter_map(Result::err);
+    let failures = [copied, cleaned, continued, chained, survived].into_iter().filter_map(Result::err);
     let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
     Ok(())

@@ -40,14 +40,7 @@ impl Line {
     /// # Errors
     /// Fails if the broker does not start.
     pub fn start_broker(&self, settings: &[&str]) -> anyhow::Result<Option<Kafka>> {
-        let own = [
-            "listeners=FAR://127.0.0.1:0",
-            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT",
-            &format!("advertised.listeners=PLAINTEXT://{{address}},FAR://{}", self.address),
-        ];
-        let Some(kafka) = Kafka::start_with(1, &[settings, &own].concat())? else { return Ok(None) };
-        self.forward_to(kafka.listener(1, "FAR")?);
-        Ok(Some(kafka))
+        start_brokers(std::slice::from_ref(self), settings)
     }
 
     /// Returns the address that the broker must advertise.
@@ -79,6 +72,30 @@ impl Line {
     pub fn connections_of(&self, prefix: &str) -> usize {
         self.counts.callers(prefix)
     }
+}
+
+/// Starts a cluster with these settings, whose brokers each have one of these lines to a second listener. Returns `None` if Kafka
+/// is missing.
+///
+/// # Errors
+/// Fails if a broker does not start.
+pub fn start_brokers(lines: &[Line], settings: &[&str]) -> anyhow::Result<Option<Kafka>> {
+    let listeners = [
+        "listeners=FAR://127.0.0.1:0",
+        "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT",
+    ];
+    let advertise = |(id, line): (usize, &Line)| {
+        format!("{id}:advertised.listeners=PLAINTEXT://{{address}},FAR://{}", line.address)
+    };
+    let advertised = Vec::from_iter((1..).zip(lines).map(advertise));
+    let all = Vec::from_iter(
+        settings.iter().copied().chain(listeners).chain(advertised.iter().map(String::as_str)),
+    );
+    let Some(kafka) = Kafka::start_with(lines.len(), &all)? else { return Ok(None) };
+    for (id, line) in (1..).zip(lines) {
+        line.forward_to(kafka.listener(id, "FAR")?);
+    }
+    Ok(Some(kafka))
 }
 
 async fn relay_all(

@@ -29,11 +29,19 @@ pub enum Mutant {
     FullRounds,
     /// Several appends are in flight although their records are so old that the leader can forget the producer.
     ForgottenProducer,
+    /// The appends of a chain have `acks=-1`, so that a refused one leaves the connection open.
+    AnsweredChain,
+    /// Chains are written without a lowered `min.insync.replicas`.
+    KeptMinInsync,
+    /// A chain that was given up is not fenced.
+    UnfencedChain,
+    /// A write to a lowered copy counts, however few replicas have it.
+    UncountedReplicas,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 14] = [
         Self::OverwrittenPromotion,
         Self::StaleConfigs,
         Self::LiftedFence,
@@ -44,6 +52,10 @@ impl Mutant {
         Self::UnstoredStart,
         Self::FullRounds,
         Self::ForgottenProducer,
+        Self::AnsweredChain,
+        Self::KeptMinInsync,
+        Self::UnfencedChain,
+        Self::UncountedReplicas,
     ];
 
     /// Gives the current thread this fault.

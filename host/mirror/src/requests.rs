@@ -10,10 +10,11 @@ use verbatim_protocol::error::{ErrorCode, describe};
 use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
-    ProduceRequest, TopicName,
+    MetadataRequest, ProduceRequest, TopicName,
 };
 use verbatim_protocol::protocol::StrBytes;
 
@@ -25,6 +26,8 @@ const DELETE: i8 = 1;
 /// The timeouts that requests specify for changes of topics, and for the replication of records.
 const TIMEOUT_MS: i32 = 30_000;
 pub(crate) const REPLICATION_MS: i32 = 20_000;
+/// The first version of Metadata that can forbid the creation of topics.
+pub(crate) const METADATA_FROM: i16 = 4;
 /// The code for a partition that a response omits: REQUEST_TIMED_OUT, which leaves the result open.
 pub(crate) const NOT_ANSWERED: i16 = 7;
 
@@ -141,6 +144,13 @@ pub(crate) fn alter(name: &str, changes: &[Change]) -> IncrementalAlterConfigsRe
         .with_resource_name(text(name))
         .with_configs(changes.iter().map(config).collect());
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+/// Builds a request for the replicas of these topics.
+pub(crate) fn metadata<'a>(topics: impl IntoIterator<Item = &'a str>) -> MetadataRequest {
+    let topic = |name| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
+    let topics = topics.into_iter().map(topic).collect();
+    MetadataRequest::default().with_allow_auto_topic_creation(false).with_topics(Some(topics))
 }
 
 /// Builds a request that waits for all in-sync replicas.

@@ -208,6 +208,10 @@ impl World {
                 if now() == 0 && index == 0 && topic.configs.contains_key("cleanup.policy") {
                     topic.logs[0].end += within(&mut self.random, 0..3);
                 }
+                if self.scenario.has_chains && self.scenario.weather != Weather::Steady {
+                    let count = self.random.below(12);
+                    self.transact(side, &partition, count);
+                }
                 let is_transactional = self.scenario.has_transactions && self.random.one_in(2);
                 let batches = if self.scenario.has_runs { within(&mut self.random, 1..7) } else { 1 };
                 (0..batches).for_each(|_| self.write(side, &partition, is_transactional));

@@ -79,6 +79,8 @@ pub(crate) enum Mishap {
     /// All brokers lose the log start offsets that they have not stored.
     Crash,
     Outage,
+    /// For some time, only the leaders are in sync.
+    LostFollowers,
 }
 
 /// The signal that awaits a process.
@@ -221,12 +223,16 @@ impl Strike {
 
 impl World {
     pub(crate) fn draw_fault(&mut self, id: usize, packet: &Packet) -> Option<Fault> {
+        if self.awaits_chain() {
+            return None;
+        }
         let (stage, slowness) = (self.stage(), self.slowness(id, packet));
         let (process, random, call) = (&mut self.processes[id], &mut self.random, packet.calls.last()?);
         let rarity = match call.kind() {
             _ if !process.is_running() => return None,
             _ if !call.is_change() => 120,
             "State" => 5,
+            "Link" | "WriteTxnMarkers" if self.scenario.has_chains => 5,
             _ => 1,
         };
         let distance = match stage {
@@ -265,7 +271,10 @@ impl World {
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
                     Fault::Cluster(Mishap::NewCoordinator)
-                } else if (["Produce", "WriteTxnMarkers"].contains(&call.kind()) || call.is_client_write())
+                } else if self.scenario.has_chains && random.one_in(3) {
+                    Fault::Cluster(Mishap::LostFollowers)
+                } else if (["Produce", "Link", "WriteTxnMarkers"].contains(&call.kind())
+                    || call.is_client_write())
                     && random.one_in(3)
                 {
                     Fault::RefusedWrite
@@ -350,6 +359,10 @@ impl World {
                 }
             }
             Mishap::Crash => logs.for_each(|log| log.crash()),
+            Mishap::LostFollowers => {
+                until += pick(&mut self.random, &[50, 1_000, 6_000]);
+                cluster.lose_followers(until);
+            }
             Mishap::Outage if sockets::is_down(side) => {}
             Mishap::Outage => {
                 until += pick(&mut self.random, &[200, 2_500, 4_000, 8_000]);

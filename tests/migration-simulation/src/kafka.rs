@@ -10,6 +10,7 @@ mod membership;
 mod metadata;
 mod offsets;
 mod produce;
+mod replicas;
 pub(crate) mod restrictions;
 mod storage;
 mod topics;
@@ -65,6 +66,7 @@ pub(crate) struct Cluster {
     pub(crate) setup: Setup,
     pub(crate) restrictions: Vec<Restriction>,
     throttled_until: Ms,
+    shortage: replicas::Shortage,
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) acls: BTreeSet<Acl>,
@@ -102,6 +104,10 @@ pub(crate) enum Change {
         offset: i64,
     },
     Start {
+        partition: Partition,
+        offset: i64,
+    },
+    Commit {
         partition: Partition,
         offset: i64,
     },
@@ -189,6 +195,7 @@ impl Cluster {
             setup,
             restrictions,
             throttled_until,
+            shortage: replicas::Shortage::default(),
             topics,
             groups,
             acls,

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
 mod applications;
+mod chains;
 mod distance;
 mod faults;
 mod journal;
@@ -31,7 +32,7 @@ use mutants::Mutant;
 use scenario::{LIVE_FROM, MIRRORED_FROM, RESTRICTED_FROM, TRAPS_FROM, WAVES_FROM};
 
 use crate::distance::{Distance, ROUND_TRIPS};
-use crate::scenario::{DISTANT_FROM, STARTING_MIRROR_FROM};
+use crate::scenario::{CHAINS_FROM, DISTANT_FROM, STARTING_MIRROR_FROM};
 
 const SEEDS: u64 = 300;
 const LIVE_SEEDS: u64 = 40;
@@ -41,6 +42,7 @@ const RESTRICTED_SEEDS: u64 = 100;
 const DISTANT_SEEDS: u64 = 20;
 const STARTING_MIRROR_SEEDS: u64 = 170;
 const TRAP_SEEDS: u64 = 72;
+const CHAIN_SEEDS: u64 = 32;
 const SOAK_SEEDS: u64 = 5_000;
 const LIVE_SOAK_SEEDS: u64 = 1_000;
 const TRAP_SOAK_SEEDS: u64 = 1_000;
@@ -82,6 +84,13 @@ fn a_mirror_that_starts_fails_no_plan() {
 }
 
 #[test]
+fn chains_keep_offsets_and_replicas() {
+    let journals = check_seeds(CHAINS_FROM, CHAIN_SEEDS, LIVE_SOAK_SEEDS);
+    let chained = journals.values().filter(|journal| journal.counts.contains_key(chains::CHAINS)).count();
+    assert!(chained >= journals.len() / 2, "only {chained} seeds have chains");
+}
+
+#[test]
 fn a_hold_has_few_round_trips() {
     let mut cases = BTreeMap::<_, Vec<_>>::new();
     for (seed, journal) in runner::run_all(runner::given_seeds(DISTANT_FROM, DISTANT_SEEDS), None) {
@@ -95,7 +104,7 @@ fn a_hold_has_few_round_trips() {
     }
 }
 
-fn check_seeds(first: u64, count: u64, in_soak: u64) {
+fn check_seeds(first: u64, count: u64, in_soak: u64) -> BTreeMap<u64, journal::Journal> {
     let count = if std::env::var_os("VERBATIM_SOAK").is_some() { in_soak } else { count };
     let journals = runner::run_all(runner::given_seeds(first, count), runner::given_mutant());
     summary::print(&journals);
@@ -108,6 +117,7 @@ fn check_seeds(first: u64, count: u64, in_soak: u64) {
         failed.len(),
         runner::replay(failed[0])
     );
+    journals
 }
 
 #[test]

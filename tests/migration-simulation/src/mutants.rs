@@ -8,7 +8,7 @@ use verbatim_switch::mutant::Mutant as OfGateway;
 
 use crate::kafka::Side;
 use crate::oracle::Violation;
-use crate::scenario::{LIVE_FROM, Scenario, WAVES_FROM, Weather};
+use crate::scenario::{CHAINS_FROM, LIVE_FROM, Scenario, WAVES_FROM, Weather};
 use crate::{LIVE_SEEDS, runner};
 
 /// The seeds among which one must find a mutant.
@@ -44,6 +44,12 @@ impl Mutant {
     /// Tries the seed of [`HINTS`], and then searches, because a change of the product can give the seeds other runs.
     pub(crate) fn is_found(self) -> bool {
         let seeds = match self {
+            Self::Command(
+                Safeguard::AnsweredChain
+                | Safeguard::KeptMinInsync
+                | Safeguard::UnfencedChain
+                | Safeguard::UncountedReplicas,
+            ) => runner::given_seeds(CHAINS_FROM, SEARCHED),
             Self::Command(_) => runner::given_seeds(0, SEARCHED),
             // A usual run of the tests must notice the loss of these safeguards.
             Self::Gateway(OfGateway::AlwaysDrained | OfGateway::SealedFallBack) => {
@@ -104,7 +110,10 @@ impl Mutant {
                 Safeguard::OutageAsSilence => &[Violation::NotQuiet],
                 Safeguard::UnstoredStart => &[Violation::Filler],
                 Safeguard::FullRounds => &[Violation::Overrun],
-                Safeguard::ForgottenProducer => &[Violation::Reordered],
+                Safeguard::ForgottenProducer | Safeguard::KeptMinInsync => &[Violation::Reordered],
+                Safeguard::AnsweredChain => &[Violation::Overrun],
+                Safeguard::UnfencedChain => &[Violation::StaleMarker],
+                Safeguard::UncountedReplicas => &[Violation::Unreplicated],
             },
         }
     }
@@ -144,6 +153,10 @@ fn can_show(scenario: &Scenario, mutant: Safeguard) -> bool {
                 && !scenario.setups[Side::New].allows_markers
         }
         Safeguard::ForgottenProducer => scenario.weather == Weather::Failures && scenario.has_runs,
+        Safeguard::AnsweredChain | Safeguard::KeptMinInsync | Safeguard::UncountedReplicas => {
+            scenario.weather == Weather::Failures
+        }
+        Safeguard::UnfencedChain => scenario.weather == Weather::LateChain,
         Safeguard::OutageAsSilence => scenario.weather == Weather::Failures && scenario.quiet > 1_000,
     }
 }

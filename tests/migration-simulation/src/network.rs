@@ -2,7 +2,7 @@
 
 use crate::faults::Fault;
 use crate::journal::Detail;
-use crate::kafka::wire::Call;
+use crate::kafka::wire::{Answer, Call};
 
 use crate::oracle::limits::Culprit;
 use crate::process::Exit;
@@ -21,6 +21,8 @@ pub(crate) struct Link {
     response: Ms,
     /// True once the broker has failed to send a response. It then discards the requests that it has not begun.
     is_reset: bool,
+    /// True from the first append of a chain until its last one.
+    is_in_chain: bool,
 }
 
 pub(crate) struct Sent {
@@ -103,19 +105,35 @@ impl World {
             let is_slow = matches!(fault, Some(Fault::SlowWrite { until, .. }) if now() < *until)
                 && call.role.is_none_or(|role| self.belongs(role, role.topic(), connection.side));
             let cluster = &mut self.clusters[connection.side];
+            // In a chain, only a lack of replicas that the metadata shows refuses markers.
             cluster.refuses_writes =
-                matches!(fault, Some(Fault::RefusedWrite | Fault::SlowWrite { is_refused: true, .. }));
-            let Some(frame) = (!is_slow).then(|| cluster.handle(connection.node, call)).flatten() else {
+                matches!(fault, Some(Fault::RefusedWrite | Fault::SlowWrite { is_refused: true, .. }))
+                    && !(self.links[&connection].is_in_chain && call.kind() == "WriteTxnMarkers");
+            let Some(answer) = (!is_slow).then(|| cluster.handle(connection.node, call)).flatten() else {
                 self.waiting.insert(connection, queue);
                 return;
             };
             self.journal.trace(Detail::Requests, format_args!("p{process} {connection} {call}"));
-            self.journal.responded(&frame);
+            if let kind @ ("Link" | "Produce") = call.kind() {
+                self.links.entry(connection).or_default().is_in_chain = kind == "Link";
+            }
             let was_right = self.journal.finding.is_none();
             self.judge_changes(connection.side, Some(*process));
             if was_right && self.journal.finding.is_some() {
                 self.culprit = Some(Culprit { process: *process, side: connection.side });
             }
+            let frame = match answer {
+                Answer::Frame(frame) => frame,
+                Answer::Silence => {
+                    queue.pop_front();
+                    continue;
+                }
+                Answer::Closure => {
+                    self.links.entry(connection).or_default().is_reset = true;
+                    return connection.close();
+                }
+            };
+            self.journal.responded(&frame);
             let mut arrival = self.arrival(connection);
             match fault {
                 Some(Fault::LostResponse) => connection.close(),

@@ -2,6 +2,7 @@
 
 use verbatim_admin::migration::Phase;
 
+use crate::chains;
 use crate::faults::{Mishap, Signal, Strike};
 use crate::kafka::Side;
 use crate::ledger::Stage;
@@ -22,7 +23,12 @@ const OFFER_FOR: Ms = 3_000;
 impl World {
     pub(crate) fn play(&mut self) {
         self.populate();
-        if self.scenario.weather == Weather::Restricted {
+        if self.scenario.has_chains {
+            self.prepare_chains();
+        }
+        if self.scenario.weather == Weather::LateChain {
+            return self.play_late_chain();
+        } else if self.scenario.weather == Weather::Restricted {
             return self.play_restricted();
         } else if self.scenario.is_live {
             self.start_gateways();
@@ -55,6 +61,7 @@ impl World {
     fn migrate(&mut self) {
         let weather = self.scenario.weather;
         self.applications.busy_until = now() + pick(&mut self.random, &[0, 500, 1_500, 3_000]);
+        self.applications.busy_until += if self.scenario.has_chains { chains::BUSY } else { 0 };
         self.applications.stragglers = self.random.below(4);
         (self.applications.may_move, self.applications.errands) = (false, 8);
         if matches!(weather, Weather::Failures | Weather::Storm) {

@@ -34,10 +34,14 @@ pub(crate) enum Violation {
     Filler,
     /// A promoted copy has a marker where fillers were possible.
     Marker,
-    /// Repeated markers have spoiled a copy although their gap had room for a repetition.
+    /// Markers have spoiled a copy: those of a chain, or repeated ones whose gap had room for a repetition.
     Overrun,
     /// A batch or a commit was stored before an earlier one.
     Reordered,
+    /// A copy is promoted, or gets a committed offset, with fewer replicas than its final config requires.
+    Unreplicated,
+    /// A copy is promoted with a lowered `min.insync.replicas`.
+    Lowered,
     BothWritable,
     NotWritable,
     /// The fault of a trap has not happened.

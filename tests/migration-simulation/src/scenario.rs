@@ -21,6 +21,8 @@ pub(crate) const TRAPS_FROM: u64 = 5_000_000;
 pub(crate) const DISTANT_FROM: u64 = 6_000_000;
 /// The first seed with [`Weather::StartingMirror`].
 pub(crate) const STARTING_MIRROR_FROM: u64 = 7_000_000;
+/// The first seed with chains.
+pub(crate) const CHAINS_FROM: u64 = 8_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
@@ -33,6 +35,7 @@ pub(crate) struct Scenario {
     pub(crate) copies_acls: bool,
     pub(crate) quiet: Ms,
     pub(crate) has_transactions: bool,
+    pub(crate) has_chains: bool,
     /// True if the source gets new topics and partitions.
     pub(crate) grows: bool,
     pub(crate) returns: bool,
@@ -71,6 +74,8 @@ pub(crate) enum Weather {
     Distant,
     /// No faults, but a mirror that starts during the plan.
     StartingMirror,
+    /// A command is suspended just before a chain, until another one has promoted the copy.
+    LateChain,
 }
 
 /// The seeds with gateways take these in turn, so that even a few have all.
@@ -84,6 +89,9 @@ const LIVE: [Weather; 13] = {
 
 impl Scenario {
     pub(crate) fn new(seed: u64, random: &mut Random) -> Self {
+        if seed >= CHAINS_FROM {
+            return Self::with_chains(seed, random);
+        }
         let mut scenario = Self::draw(seed, random);
         if seed >= STARTING_MIRROR_FROM {
             scenario.set_starting_mirror();
@@ -111,7 +119,7 @@ impl Scenario {
         }
     }
 
-    fn draw(seed: u64, random: &mut Random) -> Self {
+    pub(crate) fn draw(seed: u64, random: &mut Random) -> Self {
         use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
         let weather = pick(
             random,
@@ -148,6 +156,7 @@ impl Scenario {
                 if weather == Failures { &[500, 1_000, 4_000] } else { &[500, 1_000, 2_000] },
             ),
             has_transactions: random.one_in(2),
+            has_chains: false,
             grows: weather != Steady && random.one_in(4),
             returns: random.one_in(4),
             has_runs: weather != Steady && random.one_in(3),

@@ -3,10 +3,10 @@
 use super::scene::{Kind, Scene};
 use super::topics;
 use anyhow::ensure;
-use verbatim_protocol::ApiKey;
+use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::parts::Part;
-use verbatim_tests::service::Profile;
+use verbatim_tests::service::{Profile, Verdict};
 
 const CUT_OVER: &str = "--yes --quiet-ms 200";
 
@@ -15,6 +15,7 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
         ("protected-schemas", Box::new(|| protected_schemas(scene))),
         ("msk-express", Box::new(|| msk_express(scene))),
         ("aiven", Box::new(|| aiven(scene))),
+        ("no-chains", Box::new(|| no_chains(scene))),
         ("new-greeting", Box::new(|| new_greeting(scene))),
     ]
 }
@@ -61,6 +62,27 @@ fn aiven(scene: &Scene) -> anyhow::Result<()> {
     fencing.end(1)?.says(&["on request; omit --fence"])?;
     scene.check_untouched("aiven-plain")?;
     scene.migrate(&relay, &options)?.end(0)?.says(&["copies are not protected"])?;
+    scene.check_same(&names)
+}
+
+/// Checks that the plan and the rehearsal name what prevents chains, and that the transactions move without them.
+fn no_chains(scene: &Scene) -> anyhow::Result<()> {
+    let (names, selection) = topics::fill(&scene.old, "no-chains", &[Kind::Transactions])?;
+    let options = format!("{selection} --replication-factor 2 --target-config min.insync.replicas=2");
+    let usual = scene.relay(Profile::default())?;
+    scene.migrate(&usual, &format!("{options} --dry-run"))?.end(0)?.never_says(&["two round trips"])?;
+    let rule = |name: &str, value: Option<&str>, _: Option<&str>| match (name, value) {
+        ("min.insync.replicas", Some("1")) => Verdict::Refuse(ErrorCode::PolicyViolation.number()),
+        _ => Verdict::Accept,
+    };
+    let strict = scene.relay(Profile { rule, ..Profile::default() })?;
+    let planned = scene.migrate(&strict, &format!("{options} --dry-run"))?.end(0)?;
+    planned
+        .says(&["two round trips, because the target does not let this user lower min.insync.replicas"])?;
+    let keeping = scene.relay(Profile { keeps_connections: true, ..Profile::default() })?;
+    let moved = scene.migrate(&keeping, &format!("{options} {CUT_OVER}"))?.end(0)?;
+    moved
+        .says(&["two round trips, because the target goes on", "two round trips each: the target goes on"])?;
     scene.check_same(&names)
 }
 

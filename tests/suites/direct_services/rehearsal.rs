@@ -55,6 +55,7 @@ fn only_scratch_topics_are_deleted_and_none_remains(scene: &Scene) -> anyhow::Re
             "temporary configs",
             "the log start",
             "markers",
+            "chains",
             "fillers",
             "final configs",
             "the deletion",

@@ -15,7 +15,9 @@ pub(super) const PRODUCE_MIN: i16 = 3;
 impl Link {
     pub(super) fn produce(&mut self, frame: Bytes, version: i16) -> anyhow::Result<Reply> {
         let request: ProduceRequest = self.broker.decode(frame.clone(), version)?;
-        if request.acks == 0 {
+        if request.acks == 0 && self.shared.profile.keeps_connections {
+            return self.broker.forward(&request.with_acks(1)).map(|_| Reply::Nothing);
+        } else if request.acks == 0 {
             return self.broker.send(&frame).map(|()| Reply::Nothing);
         }
         if let Some(refusal) = self.shared.profile.strangers.refusal(&request) {

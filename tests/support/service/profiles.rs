@@ -83,7 +83,9 @@ pub struct Profile {
     pub shows_broker_config: fn(&str) -> bool,
     /// The values that are reported for configs without an override.
     pub defaults: &'static [(&'static str, &'static str)],
-    /// True if topics get the configs of their creation again, after two seconds and then ever more rarely.
+    /// True if a refused write with `acks=0` does not close its connection.
+    pub keeps_connections: bool,
+    /// True if topics get the configs of their creation again every two seconds.
     pub resets_configs: bool,
     /// The keys of all APIs with their lowest and highest versions, if the service has a table of its own.
     pub table: Option<&'static [(i16, i16, i16)]>,
@@ -128,6 +130,7 @@ impl Default for Profile {
             hidden: &[],
             shows_broker_config: |_| true,
             defaults: &[],
+            keeps_connections: false,
             resets_configs: false,
             table: None,
             absent: Vec::new(),

@@ -11,7 +11,7 @@ use verbatim_client::cluster::{Permit as _, TopicSettings};
 use verbatim_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::claims::{Claims, Verdicts};
-use super::held::{is_held, is_temporary};
+use super::held::is_temporary;
 use super::mandate::StatePermit;
 use super::records::{CopyState, Stage};
 use crate::configs::{Change, is_same, words};
@@ -198,7 +198,7 @@ fn repairs(ours: &[Change], [known, replaced, present]: [&TopicSettings; 3], sta
         let theirs = own(replaced);
         let is_operators =
             !same(&theirs, &own(known)) && !theirs.as_ref().is_some_and(|value| is_temporary(name, value));
-        let promoted = if is_held(name) { Some(&configs.overrides) } else { others.as_ref() };
+        let promoted = if configs.holds(name) { Some(&configs.overrides) } else { others.as_ref() };
         let right = if is_operators { theirs } else { promoted?.get(name).cloned() };
         (same(&own(present), ours) && !same(&right, ours)).then(|| (name.clone(), right))
     };

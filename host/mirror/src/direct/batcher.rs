@@ -1,7 +1,9 @@
 //! Combines the requests of many partitions to their leaders. It never repeats a request, because only the caller can find
 //! out whether a write has happened.
 
+mod chains;
 mod exchange;
+mod in_sync;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +19,7 @@ use uuid::Uuid;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::error::describe;
+use verbatim_protocol::names::STATE_TOPIC;
 
 /// The size from which on further partitions go into the next request, and the part of it that one marker takes.
 const REQUEST_BYTES: usize = 4 << 20;
@@ -41,6 +44,14 @@ pub(crate) struct PartitionLeader {
     pub(crate) topic_id: Uuid,
 }
 
+impl PartitionLeader {
+    /// Returns a partition that does not exist, with which a probe changes nothing at this broker.
+    pub(crate) fn nowhere(node: i32) -> Self {
+        let partition = Arc::new(Partition { topic: STATE_TOPIC.to_owned(), index: i32::MAX });
+        Self { partition, node, epoch: -1, topic_id: Uuid::nil() }
+    }
+}
+
 /// A request about one partition. Each one results in an offset.
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
@@ -49,7 +60,9 @@ pub(crate) enum Request {
     /// Does the same for fillers before the start, which keep a broker busy for long.
     Fill(Bytes),
     /// Appends markers, and returns the high watermark after them.
-    Markers { producer: i64, generation: i32, count: usize },
+    Markers(Markers),
+    /// Appends a batch and then markers, in a [chain](super::chains) that ends with an append. Only that has an offset.
+    Link(Bytes, Markers),
     /// Deletes the records below an offset, and returns the lowest log start offset of the replicas.
     Delete(i64),
     /// Returns the log start offset.
@@ -60,11 +73,47 @@ pub(crate) enum Request {
     Stable,
 }
 
+/// Consecutive markers of one producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Markers {
+    pub(crate) producer: i64,
+    pub(crate) epoch: i16,
+    /// The coordinator epoch.
+    pub(crate) generation: i32,
+    pub(crate) count: usize,
+}
+
+impl Markers {
+    /// Returns the first marker of a producer.
+    pub(crate) const fn one(producer: i64) -> Self {
+        Self { producer, epoch: 0, generation: 0, count: 1 }
+    }
+
+    /// Returns the part of a request that this number of markers takes.
+    pub(crate) const fn bytes(count: usize) -> usize {
+        count.saturating_mul(MARKER_BYTES)
+    }
+}
+
 impl Request {
+    const fn batch(&self) -> Option<&Bytes> {
+        if let Self::Append(batch) | Self::Fill(batch) | Self::Link(batch, _) = self {
+            Some(batch)
+        } else {
+            None
+        }
+    }
+
+    fn markers(&self) -> Option<Markers> {
+        let (Self::Markers(markers) | Self::Link(_, markers)) = self else { return None };
+        Some(*markers).filter(|markers| markers.count > 0)
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Self::Append(batch) | Self::Fill(batch) => batch.len(),
-            Self::Markers { count, .. } => count.saturating_mul(MARKER_BYTES),
+            Self::Markers(markers) => Markers::bytes(markers.count),
+            Self::Link(batch, markers) => batch.len().saturating_add(Markers::bytes(markers.count)),
             _ => MARKER_BYTES,
         }
     }
@@ -101,9 +150,12 @@ impl std::fmt::Display for Failure {
 /// The right to write. It is checked just before a request is sent, and kept until the response.
 pub(crate) trait Permit: std::fmt::Debug + Send + Sync {
     fn is_valid(&self) -> bool;
+
+    /// Returns the number of in-sync replicas without which a write counts as refused, whatever its leader answers.
+    fn min_insync(&self) -> usize;
 }
 
-/// Requests of one kind that are sent in order, without waiting for their responses.
+/// Requests that are sent in order, without waiting for their responses.
 #[derive(Debug)]
 struct Job {
     leader: PartitionLeader,
@@ -122,7 +174,8 @@ impl Job {
             Some(Request::Append(_)) if self.bytes() >= BULK_BYTES => Kind::Bulk,
             Some(Request::Append(_)) => Kind::Append,
             Some(Request::Fill(_)) => Kind::Fill,
-            Some(Request::Markers { .. }) => Kind::Markers,
+            Some(Request::Markers(_)) => Kind::Markers,
+            Some(Request::Link(..)) => Kind::Chain,
             Some(Request::Delete(_)) => Kind::Delete,
             Some(Request::Start | Request::End | Request::Stable) | None => Kind::Offsets,
         }
@@ -136,6 +189,7 @@ enum Kind {
     Bulk,
     Fill,
     Markers,
+    Chain,
     Delete,
     Offsets,
 }
@@ -199,7 +253,7 @@ impl Batcher {
     }
 
     /// Does the same for a pipeline of appends, and returns the result of each. The leader handles an append even if it has
-    /// refused an earlier one.
+    /// refused an earlier one. A chain has only one result.
     pub(crate) fn send_all(
         &self,
         leader: &PartitionLeader,
@@ -214,9 +268,15 @@ impl Batcher {
         async move { outcomes.await.unwrap_or_else(|_| vec![abandoned(); count]) }
     }
 
+    /// Sends a chain over a connection of its own, whose end disturbs no other partition.
+    pub(crate) async fn send_alone(&self, leader: &PartitionLeader, chain: Vec<Request>) -> Outcome {
+        let alone = Self::new(self.cluster.clone(), 1);
+        alone.send_all(leader, chain, None).await.pop().unwrap_or_else(abandoned)
+    }
+
     fn queue(&self, node: i32, kind: Kind) -> Arc<Queue> {
         let connections = match kind {
-            Kind::Bulk | Kind::Fill => bulk_connections(self.connections, self.round_trip()),
+            Kind::Bulk | Kind::Fill | Kind::Chain => bulk_connections(self.connections, self.round_trip()),
             Kind::Append => self.connections,
             Kind::Markers | Kind::Delete | Kind::Offsets => 1,
         };

@@ -14,7 +14,6 @@ use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::STATE_TOPIC;
 use super::changes::Changes;
-use super::held::is_held;
 use super::probes::Denials;
 use super::records::{Claim, CopyState, HeldConfigs, Stage};
 use super::store::Store;
@@ -167,8 +166,8 @@ impl Claims {
             );
             return Ok(());
         }
-        let HeldConfigs { overrides, defaults } = configs;
-        for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
+        let HeldConfigs { overrides, defaults } = &configs;
+        for (name, setting) in real.all.iter_mut().filter(|(name, _)| configs.holds(name)) {
             // A default that the target hides may have changed. Without it, the copy gets the source's value as an override.
             // A tool that resets configs reveals it for a while, which must not remove that override again.
             let is_revealed = ["retention.ms", "segment.ms"].contains(&name.as_str())

@@ -33,6 +33,8 @@ pub struct PartitionEffort {
     pub gaps_work: Duration,
     /// The time for the gaps that come with each new offset, judging by the latest sample.
     pub per_offset: Duration,
+    /// True if many gaps share a round trip.
+    pub has_chains: bool,
 }
 
 impl Effort {

@@ -17,11 +17,14 @@ pub(super) enum Unexpected {
     Open(i64),
     #[error("a batch was stored a second time at offset {0}")]
     Repeated(i64),
+    #[error("a chain of transactions has stored a batch at the wrong offset {0}")]
+    Misplaced(i64),
 }
 
 impl Unexpected {
     pub(super) const fn offset(self) -> i64 {
-        let (Self::Foreign(offset) | Self::Open(offset) | Self::Repeated(offset)) = self;
+        let (Self::Foreign(offset) | Self::Open(offset) | Self::Repeated(offset) | Self::Misplaced(offset)) =
+            self;
         offset
     }
 }
@@ -37,7 +40,8 @@ pub(super) async fn after(
     if stable < end {
         return Ok(Some(Unexpected::Open(stable)));
     }
-    let (mut from, mut sequence) = (checkpoint.end, checkpoint.sequence);
+    let mut from = checkpoint.end;
+    let mut sequence = (checkpoint.epoch, checkpoint.sequence);
     let mut scan = Scan::new(cluster, partition, from..end);
     loop {
         match scan.next().await {
@@ -61,18 +65,25 @@ pub(super) async fn after(
     }
 }
 
-/// Checks a batch after a checkpoint, and advances the next sequence number.
-fn unexpected(header: &Header, checkpoint: &Checkpoint, sequence: &mut i32) -> Option<Unexpected> {
+/// Checks a batch after a checkpoint, and advances the producer's epoch and next sequence number.
+fn unexpected(header: &Header, checkpoint: &Checkpoint, next: &mut (i16, i32)) -> Option<Unexpected> {
     let offset = header.base_offset;
+    let is_marker = header.attributes.is_control();
     // Markers of empty transactions have producer ids of their own.
-    if header.attributes.is_control() || offset < checkpoint.end {
+    if offset < checkpoint.end {
         return None;
-    } else if header.producer_id != checkpoint.producer {
+    } else if !is_marker && header.producer_id != checkpoint.producer {
         return Some(Unexpected::Foreign(offset));
+    } else if checkpoint.chain.contradicts(checkpoint.end, header) {
+        return Some(Unexpected::Misplaced(offset));
+    } else if is_marker {
+        return None;
     }
+    let (epoch, sequence) = *next;
     // Sequence numbers wrap around. They skip the batches that were deleted or cleaned away.
-    let is_repeated = header.base_sequence.wrapping_sub(*sequence) & i32::MAX > i32::MAX / 2;
-    *sequence = header.last_sequence().checked_add(1).unwrap_or(0);
+    let is_behind = header.base_sequence.wrapping_sub(sequence) & i32::MAX > i32::MAX / 2;
+    let is_repeated = header.producer_epoch < epoch || header.producer_epoch == epoch && is_behind;
+    *next = (header.producer_epoch, header.last_sequence().checked_add(1).unwrap_or(0));
     is_repeated.then_some(Unexpected::Repeated(offset))
 }
 
@@ -99,7 +110,7 @@ mod tests {
     fn only_the_producer_of_the_copy_may_follow_a_checkpoint_and_never_twice() {
         let first = |start: i32, batches: &[(i64, i32)]| {
             let (checkpoint, mut sequence) =
-                (Checkpoint { producer: 7, end: 10, ..Checkpoint::default() }, start);
+                (Checkpoint { producer: 7, end: 10, ..Checkpoint::default() }, (0, start));
             (10..).zip(batches).find_map(|(offset, (producer, number))| {
                 let batch =
                     BatchBuilder::new(offset).producer(*producer, 0, *number).record(NewRecord::new(0, 1));
@@ -111,5 +122,15 @@ mod tests {
         assert_eq!(first(5, &[(7, 5), (8, 6)]), Some(Unexpected::Foreign(11)));
         assert_eq!(first(5, &[(7, 5), (7, 5)]), Some(Unexpected::Repeated(11)));
         assert!(first(0, &[(7, i32::MAX)]).is_some());
+    }
+
+    #[test]
+    fn sequence_numbers_begin_again_after_a_fence() {
+        let checkpoint = Checkpoint { producer: 7, ..Checkpoint::default() };
+        let is_expected = |epoch| {
+            let batch = BatchBuilder::new(0).producer(7, epoch, 0).record(NewRecord::new(0, 1));
+            unexpected(&Header::read(&batch.build().unwrap()).unwrap(), &checkpoint, &mut (1, 5)).is_none()
+        };
+        assert_eq!([0, 1, 2].map(is_expected), [false, false, true]);
     }
 }

@@ -1,6 +1,5 @@
 //! Finds out how a target lets this user fill a gap in the offsets, and estimates what that costs.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
@@ -8,7 +7,7 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::ErrorCode;
 
 use super::STATE_TOPIC;
-use super::batcher::{Batcher, Failure, PartitionLeader, Request};
+use super::batcher::{Batcher, Failure, Markers, PartitionLeader, Request};
 use super::transactions::Coordinators;
 use crate::committed::{self, Scan};
 use crate::mutant::Mutant;
@@ -30,6 +29,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 /// The time that a broker needs for the small writes on both sides of a gap.
 const GAP_WORK: Duration = Duration::from_micros(250);
+/// The time for which each gap in a chain waits for replicas, and the gaps that share a round trip there.
+const LINK_WAIT: Duration = Duration::from_micros(1_000);
+const GAPS_PER_ROUND_TRIP: u64 = 100;
 const REDPANDA: &str = "Redpanda's transactions take 2 offsets instead of 1";
 
 /// The clients of a target.
@@ -152,6 +154,15 @@ impl GapMethod {
         Cost { time: waiting.saturating_add(work), work, ..alone }
     }
 
+    /// Estimates the cost of markers in [chains](super::chains). A broker handles their requests one after the other, so the
+    /// wait for its replicas counts for each gap.
+    pub(crate) fn cost_in_chains(gaps: Gaps, round_trip: Duration) -> Cost {
+        let alone = Self::Markers.cost_in_copy(gaps, round_trip);
+        let waiting =
+            scaled(round_trip, gaps.count, GAPS_PER_ROUND_TRIP).saturating_add(times(LINK_WAIT, gaps.count));
+        Cost { time: alone.time.min(waiting.saturating_add(alone.work)), ..alone }
+    }
+
     fn rounds(self, gaps: Gaps) -> u64 {
         gaps.count.saturating_add(gaps.offsets / self.at_once() as u64)
     }
@@ -258,7 +269,7 @@ async fn write_marker(
     Clients { cluster, batcher, coordinators }: Clients<'_>,
     scratch: &Partition,
 ) -> Result<Result<(), MethodRefusal>, ClusterError> {
-    let marker = Request::Markers { producer: coordinators.new_producer().await?, generation: 0, count: 1 };
+    let marker = Request::Markers(Markers::one(coordinators.new_producer().await?));
     let before = end(cluster, scratch).await?;
     match batcher.send(&batcher.lead(scratch, false).await?, marker, None).await {
         // Other mirrors may write at the same time.
@@ -299,18 +310,10 @@ async fn probe_transactions(
 
 /// Returns the reason if a broker refuses markers. It checks the permission before it finds that there is no such partition.
 async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), MethodRefusal>, ClusterError> {
-    let nowhere = PartitionLeader {
-        partition: Arc::new(Partition { topic: STATE_TOPIC.to_owned(), index: i32::MAX }),
-        node,
-        epoch: -1,
-        topic_id: uuid::Uuid::nil(),
-    };
+    let nowhere = PartitionLeader::nowhere(node);
     let mut reason = MethodRefusal::default();
     for _ in 0..ATTEMPTS {
-        reason = match batcher
-            .send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None)
-            .await
-        {
+        reason = match batcher.send(&nowhere, Request::Markers(Markers::one(0)), None).await {
             Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(())),
             Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
                 return Ok(Err(MethodRefusal::of_code(code, refusal)));

@@ -10,7 +10,9 @@ use verbatim_protocol::topic_properties::REPORT;
 
 use super::Remote;
 use super::records::{Claim, Fillers, HeldConfigs};
-use crate::configs::{AFTER_MAX, BEFORE_MAX, Change, DIFFERENCE_MAX, TOMBSTONES, UNLIMITED, is_same};
+use crate::configs::{
+    AFTER_MAX, BEFORE_MAX, Change, DIFFERENCE_MAX, MIN_INSYNC, TOMBSTONES, UNLIMITED, is_same,
+};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 const LAG_MAX: &str = "max.compaction.lag.ms";
@@ -39,6 +41,8 @@ const CLEANING: [(&str, &str); 4] =
     [(CLEANUP_POLICY, "compact,delete"), DIRTY_RATIO, ("min.compaction.lag.ms", "0"), (LAG_MAX, UNLIMITED)];
 pub(crate) const DIRTY_RATIO: (&str, &str) = ("min.cleanable.dirty.ratio", "0");
 pub(crate) const ROLLING: (&str, &str) = ("segment.ms", "1");
+/// The `min.insync.replicas` of a copy with chains.
+pub(crate) const LOWERED: &str = "1";
 /// The source may have accepted larger batches than it does now, and another compression may need more bytes.
 const MESSAGE_BYTES_MIN: i64 = 8 << 20;
 const MESSAGE_BYTES_MORE: i64 = 64 << 10;
@@ -47,7 +51,7 @@ const MERGED_BYTES: usize = 1_000_000;
 /// The source's tombstones must outlast the cleaning of fillers.
 const TOMBSTONES_MIN_MS: i64 = 86_400_000;
 
-/// Returns the names of all configs that may be held.
+/// Returns the names of the configs that each copy holds.
 fn names() -> impl Iterator<Item = &'static str> {
     let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING].concat().into_iter().map(|(name, _)| name);
     fixed.chain([MESSAGE_BYTES, TOMBSTONES])
@@ -59,7 +63,7 @@ pub(crate) fn is_held(name: &str) -> bool {
 
 /// Returns true for a value that mirrors give a config until the promotion.
 pub(crate) fn is_temporary(name: &str, value: &str) -> bool {
-    let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING, &[ROLLING]].concat();
+    let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING, &[ROLLING, (MIN_INSYNC, LOWERED)]].concat();
     fixed.iter().any(|(held, temporary)| *held == name && is_same(temporary, value))
         || [(MESSAGE_BYTES, Ok(MESSAGE_BYTES_MIN)), (TOMBSTONES, Ok(TOMBSTONES_MIN_MS))]
             .contains(&(name, value.parse()))
@@ -80,7 +84,17 @@ pub(crate) fn restamps(real: &TopicSettings) -> bool {
     real.value(TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime")
 }
 
+/// Returns true if a topic with these configs accepts markers with any number of replicas.
+pub(crate) fn is_lowered(real: &TopicSettings) -> bool {
+    real.value(MIN_INSYNC) == Some(LOWERED)
+}
+
 impl HeldConfigs {
+    /// Returns true if this record, and not the topic, has the final value of a config.
+    pub(crate) fn holds(&self, name: &str) -> bool {
+        is_held(name) || name == MIN_INSYNC && self.defaults.contains_key(name)
+    }
+
     pub(crate) fn change(&mut self, changes: &[Change]) {
         for (name, value) in changes {
             match value {
@@ -111,7 +125,7 @@ impl HeldConfigs {
 
     /// Returns the configs of modules.
     pub(crate) fn properties(&self) -> Arc<BTreeMap<String, String>> {
-        let own = self.overrides.iter().filter(|(name, _)| !is_held(name) && *name != REPORT);
+        let own = self.overrides.iter().filter(|(name, _)| !self.holds(name) && *name != REPORT);
         Arc::new(own.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
@@ -131,6 +145,7 @@ impl HeldConfigs {
         let is_cleaning = fillers.contains(&Fillers::Cleaning);
         held.extend(CLEANING.into_iter().filter(|_| is_cleaning));
         held.extend(fillers.contains(&Fillers::Rolling).then_some(ROLLING));
+        held.extend(is_lowered(real).then_some((MIN_INSYNC, LOWERED)));
         let mut held: BTreeMap<_, _> =
             held.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
         let bytes = self.number(MESSAGE_BYTES).unwrap_or(0).saturating_add(MESSAGE_BYTES_MORE);
@@ -142,7 +157,7 @@ impl HeldConfigs {
     }
 
     fn changes(&self, real: &TopicSettings, held: &BTreeMap<&str, String>) -> Vec<Change> {
-        let changes = real.all.iter().filter(|(name, _)| is_held(name)).filter_map(|(name, present)| {
+        let changes = real.all.iter().filter(|(name, _)| self.holds(name)).filter_map(|(name, present)| {
             let has = |wanted: &str| present.value.as_deref().is_some_and(|value| is_same(value, wanted));
             let (is_done, wanted) = match (held.get(name.as_str()), self.overrides.get(name)) {
                 (Some(held), _) => (has(held), Some(held)),

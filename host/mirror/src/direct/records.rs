@@ -6,10 +6,18 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::layout::Layout;
+use crate::configs::MIN_INSYNC;
+
 /// A record that belongs to one copy or to one of its partitions.
 pub(crate) trait Record: Serialize + DeserializeOwned {
     /// Its part of the key.
     const KIND: &'static str;
+
+    /// Returns true if releases before 0.7.0 would misunderstand it.
+    fn needs_format_3(&self) -> bool {
+        false
+    }
 }
 
 /// The statement that a topic of the target is the copy of a source's topic. Written by the mirror that creates it.
@@ -53,6 +61,14 @@ pub(crate) struct HeldConfigs {
     pub(crate) defaults: BTreeMap<String, String>,
 }
 
+/// A copy's `min.insync.replicas` before it was [lowered](super::lowering). Written once, at least a [`WRITE_LEASE`](super::WRITE_LEASE) earlier, so that all mirrors
+/// know of it by then. Unlike [`HeldConfigs`], no mirror with older knowledge overwrites it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lowering {
+    pub(crate) own: Option<String>,
+    pub(crate) default: String,
+}
+
 /// The configs with which a copy was created, and that the target has accepted but not stored. Written with its claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unstored(pub(crate) BTreeMap<String, String>);
@@ -72,9 +88,15 @@ pub(crate) struct Checkpoint {
     pub(crate) may_queue: bool,
     /// The number of transactional ids that may have a transaction.
     pub(crate) transactional_ids: u32,
-    /// The offset up to which the copy is known to be right, and the producer's next sequence number there.
+    /// The offset up to which the copy is known to be right, and the producer's epoch and next sequence number there.
     pub(crate) end: i64,
+    pub(crate) epoch: i16,
     pub(crate) sequence: i32,
+    /// True from the announcement of a chain until it is confirmed or fenced.
+    pub(crate) has_chain: bool,
+    /// The chain that begins at `end`, until it is confirmed or compared with the source.
+    #[serde(skip_serializing_if = "Layout::is_empty")]
+    pub(crate) chain: Layout,
     /// True once the source has been read at the end of the copy. From then on, the copy must not miss a record.
     pub(crate) has_begun: bool,
     /// The offsets of the first and the last record of the source below `end`, and that of the last filler with a key.
@@ -270,6 +292,14 @@ impl Record for Verified {
 
 impl Record for HeldConfigs {
     const KIND: &'static str = "settings";
+
+    fn needs_format_3(&self) -> bool {
+        self.defaults.contains_key(MIN_INSYNC)
+    }
+}
+
+impl Record for Lowering {
+    const KIND: &'static str = "lowering";
 }
 
 impl Record for Unstored {

@@ -11,7 +11,7 @@ use verbatim_client::cluster::{At, ClusterError, Partition};
 use verbatim_client::table::offset;
 
 use super::Copies;
-use super::batcher::{Batcher, Request};
+use super::batcher::{Batcher, Markers, Request};
 use super::gap_method::{self, Clients, GapMethod};
 use super::records::Checkpoint;
 use super::transactions::Coordinators;
@@ -113,7 +113,7 @@ async fn fill(
     let before = offset(cluster, partition, At::Latest).await.map_err(cause)?;
     if method == GapMethod::Markers {
         let producer = coordinators.new_producer().await.map_err(cause)?;
-        let sent = batcher.send(&leader, Request::Markers { producer, generation: 0, count }, None);
+        let sent = batcher.send(&leader, Request::Markers(Markers { count, ..Markers::one(producer) }), None);
         sent.await.map_err(|failure| failure.to_string())?;
     } else {
         // Reuse each transactional id for many markers, because its coordinator keeps it for a week.

@@ -1,7 +1,7 @@
 //! Reads and writes the state topic, whose first partition is a table of JSON records.
 //!
 //! The keys are `TOPIC/intent`, `TOPIC/COPY-ID/KIND`, `TOPIC/COPY-ID/KIND/PARTITION`, and those of the [states]. Each value
-//! is `{"version":1,"record":…}`. The second partition is for experiments whose results no one reads.
+//! is `{"version":1,"record":…}`, or has version 3. The second partition is for experiments whose results no one reads.
 
 mod states;
 
@@ -24,7 +24,9 @@ use super::STATE_TOPIC;
 use super::records::{Claim, CopyState, Record};
 use crate::lock;
 
+/// The versions of values. Format 2 has changed only keys.
 const VERSION: u32 = 1;
+const VERSION_3: u32 = 3;
 /// The size of a batch, unless one record is larger.
 const BATCH_BYTES: usize = 256 * 1024;
 
@@ -186,7 +188,9 @@ impl Store {
         index: Option<i32>,
         record: Option<&R>,
     ) -> Result<(), ClusterError> {
-        self.write(vec![(key::<R>(copy, index), record.map(encode).transpose()?)]).await
+        let encoded =
+            record.map(|record| encode_as(if record.needs_format_3() { VERSION_3 } else { VERSION }, record));
+        self.write(vec![(key::<R>(copy, index), encoded.transpose()?)]).await
     }
 
     fn keys(&self, prefix: &str) -> Vec<String> {
@@ -262,12 +266,16 @@ fn key<R: Record>(copy: &Claim, index: Option<i32>) -> String {
 }
 
 fn encode(record: &impl Serialize) -> Result<Bytes, ClusterError> {
-    serde_json::to_vec(&Versioned { version: VERSION, record }).map(Bytes::from).map_err(damaged)
+    encode_as(VERSION, record)
+}
+
+fn encode_as(version: u32, record: &impl Serialize) -> Result<Bytes, ClusterError> {
+    serde_json::to_vec(&Versioned { version, record }).map(Bytes::from).map_err(damaged)
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
     let Versioned { version, record } = serde_json::from_slice(value).ok()?;
-    (version == VERSION).then_some(record)
+    [VERSION, VERSION_3].contains(&version).then_some(record)
 }
 
 fn unreadable(key: &str) -> ClusterError {

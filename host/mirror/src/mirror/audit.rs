@@ -39,8 +39,10 @@ pub(super) struct Audited {
     pub(super) last_filler: Option<i64>,
     /// The largest timestamp of the first batch.
     pub(super) first_ms: Option<i64>,
-    /// The sequence number after the last batch.
-    pub(super) sequence: Option<i32>,
+    /// The producer epoch of the last batch, and the sequence number after it.
+    pub(super) sequence: Option<(i16, i32)>,
+    /// The epoch of the producer's last marker.
+    pub(super) marker_epoch: Option<i16>,
 }
 
 /// The entries of one side, in the order of their offsets.
@@ -135,6 +137,9 @@ impl Audit<'_> {
     fn check_batch(&self, Batch { header, .. }: &Batch, found: &mut Audited) -> Option<String> {
         found.first_ms.get_or_insert(header.max_timestamp);
         if header.attributes.is_control() {
+            if self.producer == Some(header.producer_id) {
+                found.marker_epoch = Some(header.producer_epoch);
+            }
             return None;
         } else if self.producer.is_some_and(|producer| producer != header.producer_id) {
             let who = if header.has_producer() {
@@ -147,7 +152,7 @@ impl Audit<'_> {
                 header.base_offset
             ));
         }
-        found.sequence = Some(header.last_sequence().checked_add(1).unwrap_or(0));
+        found.sequence = Some((header.producer_epoch, header.last_sequence().checked_add(1).unwrap_or(0)));
         None
     }
 

@@ -6,6 +6,7 @@
 
 mod aligning;
 mod appending;
+mod chaining;
 mod fetch_limit;
 mod fillers;
 mod pipeline;
@@ -30,6 +31,7 @@ use super::retries::RetryState;
 use super::state::State;
 use super::target::DirectTarget;
 use super::task::Task;
+use crate::direct::chains::Length;
 use crate::direct::records::Checkpoint;
 use session::Session;
 
@@ -53,7 +55,10 @@ pub(super) struct SessionCarryOver {
     checkpoint: Option<(Uuid, Checkpoint)>,
     /// A size below that of the batches that the target has refused as too large.
     bytes_max: Option<usize>,
-    /// True if the target has refused the sequence number that the last alignment found.
+    chain_length: Length,
+    /// The last time at which the leader has refused an append for a reason of this partition.
+    append_refused_at: Option<Instant>,
+    /// True if the target has refused the epoch or the sequence number that the last alignment found.
     doubts_sequence: bool,
     /// True if the topic may lack the configs for the stage of the fillers.
     doubts_configs: bool,

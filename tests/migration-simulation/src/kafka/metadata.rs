@@ -1,4 +1,4 @@
-//! Describes the cluster. Each broker has a replica of every partition, which is always in sync.
+//! Describes the cluster. Each broker has a replica of every partition.
 
 use verbatim_protocol::messages::api_versions_response::ApiVersion;
 use verbatim_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -90,7 +90,7 @@ impl Cluster {
                 leader_id: log.leader.into(),
                 leader_epoch: log.epoch(),
                 replica_nodes: replicas(),
-                isr_nodes: replicas()
+                isr_nodes: if self.lacks_followers(name) { vec![log.leader.into()] } else { replicas() }
             })
         });
         let mut described = message!(MetadataResponseTopic {

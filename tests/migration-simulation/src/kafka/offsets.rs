@@ -54,7 +54,7 @@ impl Cluster {
             let before = group.offsets.insert(partition.clone(), committed).map(|before| before.offset);
             self.changes.push(match context.role {
                 Some(role) => Change::Client(role, Effect::Commit { partition, offset, before, member }),
-                None => Change::Other(format!("commits {offset} of {partition} for {id}")),
+                None => Change::Commit { partition, offset },
             });
             Ok(())
         };

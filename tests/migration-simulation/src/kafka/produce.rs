@@ -29,7 +29,7 @@ impl Cluster {
                         (Partition { topic, index: one.index }, one.records.as_deref().unwrap_or_default());
                     match context.role {
                         Some(_) => self.append_for_client(context, partition, batch),
-                        None => self.append(context, partition, batch),
+                        None => self.append(context, partition, batch, request.acks),
                     }
                 });
                 message!(PartitionProduceResponse {
@@ -47,14 +47,22 @@ impl Cluster {
         message!(ProduceResponse { responses: topics.collect() })
     }
 
-    fn append(&mut self, context: Context, partition: Partition, batch: &[u8]) -> Result<i64, ErrorCode> {
+    fn append(
+        &mut self,
+        context: Context,
+        partition: Partition,
+        batch: &[u8],
+        acks: i16,
+    ) -> Result<i64, ErrorCode> {
         let is_refused = self.refuses_writes;
+        let lacks_replicas = acks == -1 && self.is_below_min_insync(&partition.topic);
         let log =
             self.permitted_log(Operation::Write, &partition.topic, partition.index)?.led(context.node, -1)?;
         if is_refused {
             log.expire_producers(START);
             return Err(ErrorCode::NotEnoughReplicas);
         }
+        require(!lacks_replicas, ErrorCode::NotEnoughReplicas)?;
         let before = log.batches.len();
         let offset = log.append(batch.to_vec(), Author::Verbatim)?;
         let records = log.batches.get(before).map(|batch| batch.records.clone());
@@ -119,7 +127,8 @@ impl Cluster {
                     let result = require(self.setup.allows_markers, ErrorCode::ClusterAuthorizationFailed)
                         .and_then(|()| {
                             self.log(&topic.name, index)?.led(context.node, -1)?;
-                            require(!self.refuses_writes, ErrorCode::NotEnoughReplicas)?;
+                            let is_refused = self.refuses_writes || self.is_below_min_insync(&topic.name);
+                            require(!is_refused, ErrorCode::NotEnoughReplicas)?;
                             if self.has(Restriction::DroppedMarkers) {
                                 return Ok(());
                             }

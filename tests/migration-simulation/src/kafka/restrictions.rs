@@ -47,6 +47,8 @@ pub(crate) enum Restriction {
     FollowersNeedRack,
     NoFollowers,
     MutationQuota,
+    /// A refused write with `acks=0` does not close its connection.
+    KeptConnections,
 }
 
 impl Restriction {
@@ -123,7 +125,7 @@ impl Restriction {
 }
 
 impl Cluster {
-    pub(super) fn has(&self, restriction: Restriction) -> bool {
+    pub(crate) fn has(&self, restriction: Restriction) -> bool {
         self.restrictions.contains(&restriction)
     }
 

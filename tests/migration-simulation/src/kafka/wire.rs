@@ -3,7 +3,8 @@
 use bytes::{BufMut as _, Bytes};
 use verbatim_protocol::messages::{
     AddPartitionsToTxnRequest, DescribeClientQuotasResponse, DescribeTransactionsRequest,
-    DescribeUserScramCredentialsResponse, EndTxnRequest, RequestHeader, SaslHandshakeResponse,
+    DescribeUserScramCredentialsResponse, EndTxnRequest, ProduceResponse, RequestHeader,
+    SaslHandshakeResponse,
 };
 use verbatim_protocol::protocol::{Decodable, Encodable};
 use verbatim_protocol::shape::Limits;
@@ -11,7 +12,7 @@ use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, DESCRIBE_TRA
 use verbatim_protocol::{ApiKey, ErrorCode, Request, Response, request, response};
 
 use super::clients::Role;
-use super::{Cluster, Context, log};
+use super::{Cluster, Context, Restriction, log};
 use crate::system::{Ms, now};
 
 /// A request on its way to its response.
@@ -22,6 +23,14 @@ pub(crate) struct Call {
     /// The client for which a gateway has forwarded it.
     pub(crate) role: Option<Role>,
     begun: Option<Ms>,
+}
+
+/// The end of a request.
+pub(crate) enum Answer {
+    Frame(Bytes),
+    /// A write with `acks=0` has no response. If it fails, the broker closes the connection and discards later requests.
+    Silence,
+    Closure,
 }
 
 enum Body {
@@ -67,11 +76,13 @@ impl Call {
         }
     }
 
-    /// Returns its name, except for writes to Verbatim's topics, which are `Route`, `Proposal` or `State`, and for clients.
+    /// Returns its name, except for writes to Verbatim's topics, which are `Route`, `Proposal` or `State`, for the
+    /// appends of chains, which are `Link`, and for clients.
     pub(crate) fn kind(&self) -> &'static str {
         match self.role {
             Some(Role::Idempotent) if self.is_client_write() => return "IdempotentWrite",
             Some(_) => return "Client",
+            None if self.is_unanswered() => return "Link",
             None => {}
         }
         match self.keys() {
@@ -80,6 +91,11 @@ impl Call {
             keys if keys.iter().any(|key| key.contains('/')) => "State",
             _ => self.name(),
         }
+    }
+
+    /// Returns true for a write with `acks=0`.
+    fn is_unanswered(&self) -> bool {
+        matches!(&self.body, Body::Listed(request) if matches!(&**request, Request::Produce(request) if request.acks == 0))
     }
 
     pub(crate) const fn has_begun(&self) -> bool {
@@ -156,8 +172,8 @@ impl std::fmt::Display for Call {
 }
 
 impl Cluster {
-    /// Returns the frame of the response, or `None` if the request waits and must be handled again.
-    pub(crate) fn handle(&mut self, node: i32, call: &mut Call) -> Option<Bytes> {
+    /// Returns `None` if the request waits and must be handled again.
+    pub(crate) fn handle(&mut self, node: i32, call: &mut Call) -> Option<Answer> {
         let context = Context {
             node,
             version: call.version,
@@ -165,14 +181,24 @@ impl Cluster {
             waited: call.begun.map(|begun| now() - begun),
         };
         call.begun.get_or_insert(now());
-        Some(match &call.body {
-            Body::Listed(request) => {
-                response::encode(call.version, call.correlation_id, &self.respond(context, request)?).unwrap()
-            }
+        let frame = match &call.body {
+            Body::Listed(request) => match self.respond(context, request)? {
+                Response::Produce(response) if call.is_unanswered() => {
+                    return Some(self.unanswered(&response));
+                }
+                response => response::encode(call.version, call.correlation_id, &response).unwrap(),
+            },
             Body::AddPartitionsToTxn(request) => frame(call, &self.add_partitions_to_txn(context, request)),
             Body::EndTxn(request) => frame(call, &self.end_txn(context, request)),
             Body::DescribeTransactions(request) => frame(call, &self.describe_transactions(context, request)),
-        })
+        };
+        Some(Answer::Frame(frame))
+    }
+
+    fn unanswered(&self, response: &ProduceResponse) -> Answer {
+        let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let has_failed = results.any(|one| one.error_code != 0);
+        if has_failed && !self.has(Restriction::KeptConnections) { Answer::Closure } else { Answer::Silence }
     }
 
     fn respond(&mut self, context: Context, request: &Request) -> Option<Response> {

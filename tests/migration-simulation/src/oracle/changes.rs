@@ -4,6 +4,7 @@ use serde_json::Value;
 use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC};
 
 use super::{Violation, difference};
+use crate::chains::CHAINS;
 use crate::kafka::log::Record;
 use crate::kafka::{Change, Partition, Side, Topic};
 use crate::ledger::{Promotion, Stage, State};
@@ -33,6 +34,9 @@ impl World {
                         let verb = if record.value.is_some() { "stores" } else { "removes" };
                         self.journal
                             .note(format_args!("{who} {verb} {}", record.key.as_deref().unwrap_or_default()));
+                        if record.value.as_ref().is_some_and(|value| value.contains(r#""chain":"#)) {
+                            self.journal.count(CHAINS.to_owned());
+                        }
                         self.judge_state(side, process.unwrap(), record);
                     }
                 }
@@ -48,6 +52,7 @@ impl World {
                 Change::Marker { partition, offset } => {
                     let text = format!("{who} appends a marker to {partition} at {offset}");
                     self.judge(self.is_home(side, &partition.topic), Violation::StaleMarker, text);
+                    self.judge_marker(side, &partition, offset, process);
                 }
                 Change::Start { partition: Partition { topic, index }, offset } => {
                     let is_needed =
@@ -56,6 +61,15 @@ impl World {
                         is_needed,
                         Violation::Deletion,
                         format!("{who} starts {topic}-{index} at {offset}"),
+                    );
+                }
+                Change::Commit { partition, offset } => {
+                    let is_wrong = !self.is_home(side, &partition.topic)
+                        && self.is_unreplicated(side, &partition, offset);
+                    self.judge(
+                        is_wrong,
+                        Violation::Unreplicated,
+                        format!("{who} commits {offset} of {partition}"),
                     );
                 }
                 Change::Deletion { name, topic } => self.judge_deletion(side, &who, &name, &topic),
@@ -74,7 +88,8 @@ impl World {
 
     /// Checks that a record is not stored below its offset. Without topic ids, a paused command can write to a later copy.
     fn judge_order(&mut self, side: Side, partition: &Partition, record: &Record, process: usize) {
-        let is_late = self.processes[process].sent_late.iter().any(|kind| kind == "Produce");
+        let is_late =
+            self.processes[process].sent_late.iter().any(|kind| ["Produce", "Link"].contains(&kind.as_str()));
         let is_early =
             self.clusters[side.other()].log(&partition.topic, partition.index).is_ok_and(|source| {
                 source.records().any(|one| one.value == record.value && one.offset > record.offset)
@@ -135,7 +150,27 @@ impl World {
         if matches!(state.stage, Stage::Promoted { .. }) && !is_home && !is_final {
             self.judge_promotion(side, process, name);
             self.judge_gaps(side, name);
+            self.judge_replicas(side, name);
         }
+    }
+
+    /// Checks that a copy is as durable at its promotion as its source.
+    fn judge_replicas(&mut self, side: Side, name: &str) {
+        if self.clusters[side.other()].needs_followers(name) && !self.clusters[side].needs_followers(name) {
+            self.journal.report(Violation::Lowered, format!("{name} is promoted"));
+        }
+        let logs = self.clusters[side].topics.get(name).into_iter().flat_map(|topic| &topic.logs);
+        if (0..)
+            .zip(logs)
+            .any(|(index, log)| self.is_unreplicated(side, &Partition::new(name, index), log.end))
+        {
+            self.journal.report(Violation::Unreplicated, format!("{name} is promoted"));
+        }
+    }
+
+    fn is_unreplicated(&self, side: Side, partition: &Partition, end: i64) -> bool {
+        self.clusters[side.other()].needs_followers(&partition.topic)
+            && self.clusters[side].is_unreplicated(partition, end)
     }
 
     fn judge_promotion(&mut self, side: Side, id: usize, name: &str) {

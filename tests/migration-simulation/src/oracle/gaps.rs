@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Violation, difference};
 use crate::kafka::{Partition, Side};
+use crate::scenario::Weather;
 use crate::world::World;
 
 impl World {
@@ -30,6 +31,26 @@ impl World {
             {
                 self.journal.report(Violation::Marker, format!("{name}-{index} has a marker at {offset}"));
             }
+        }
+    }
+
+    /// Checks that a marker does not take the offset of a record, unless its command was paused or the copy is not its own.
+    pub(super) fn judge_marker(
+        &mut self,
+        side: Side,
+        partition: &Partition,
+        offset: i64,
+        process: Option<usize>,
+    ) {
+        let is_timely = process.is_some_and(|id| self.processes[id].sent_late.is_empty());
+        let is_chained = self.scenario.has_chains && self.ledgers.contains_key(&partition.topic);
+        if !is_chained || !is_timely || self.scenario.weather == Weather::Intrusion {
+            return;
+        }
+        let source = self.clusters[side.other()].log(&partition.topic, partition.index);
+        if source.is_ok_and(|source| source.records().any(|record| record.offset == offset)) {
+            self.journal
+                .report(Violation::Overrun, format!("a marker takes the offset {offset} of {partition}"));
         }
     }
 

@@ -6,7 +6,7 @@ use crate::applications::{APPLICATION, TOPICS};
 use crate::journal::Finding;
 use crate::kafka::Side;
 use crate::kafka::acls::Operation;
-use crate::process::{Action, Exit};
+use crate::process::{Action, Exit, Process};
 use crate::system::Ms;
 use crate::world::World;
 
@@ -42,6 +42,7 @@ impl World {
         {
             return self.journal.count("limits of Kafka: a copied ACL that was revoked".to_owned());
         }
+        self.await_late_abort();
         if self.journal.finding.as_ref().is_some_and(|found| self.is_repaired_denial(found)) {
             self.journal.finding = None;
             return self.journal.count("limits of Kafka: a copied ACL that was deleted late".to_owned());
@@ -53,7 +54,7 @@ impl World {
             Violation::Deletion if was_held("DeleteTopics") && !self.scenario.setups[side].has_topic_ids => {
                 Some("a deletion by name")
             }
-            Violation::StaleRecord if was_held("Produce") => {
+            Violation::StaleRecord if was_held("Produce") || was_held("Link") => {
                 self.reports_late_write(process).then_some("a reported late write")
             }
             // The next copy has other producer ids, which do not fence those of an aborted one.
@@ -67,6 +68,21 @@ impl World {
         };
         self.journal.finding = limit.is_none().then_some(finding);
         limit.into_iter().for_each(|limit| self.journal.count(format!("limits of Kafka: {limit}")));
+    }
+
+    /// Lets a woken abort end, because a client can miss its permission before the abort has restored it.
+    fn await_late_abort(&mut self) {
+        let is_late =
+            |one: &Process| one.is_running() && one.sent_late.iter().any(|kind| kind == "DeleteAcls");
+        let Some(id) = self.processes.iter().position(is_late) else { return };
+        let Some(first) = self.journal.finding.take_if(|found| found.violation == Violation::ClientError)
+        else {
+            return;
+        };
+        while !self.run_until(REPORT_WITHIN, |world| world.processes[id].exit.is_some())
+            && self.journal.finding.take().is_some()
+        {}
+        self.journal.finding = Some(first);
     }
 
     /// Returns true if a client has lacked a permission that a suspended abort has deleted, restored and reported.

@@ -1,6 +1,6 @@
 //! Two clusters without security behind one gateway, for clients with their default settings.
 
-use crate::distance::Line;
+use crate::distance::{Line, start_brokers};
 use crate::gateway::{Gateway, Timings, free_ports};
 use crate::kafka::{Kafka, QUIET, STEADY};
 use crate::migration::{Ended, Migrating, PATIENCE};
@@ -29,7 +29,7 @@ pub struct Plain {
     pub clusters: [Kafka; 2],
     /// Their addresses for the gateway and the command.
     addresses: [String; 2],
-    lines: [Option<Line>; 2],
+    lines: [Vec<Line>; 2],
     relay: Option<Relay>,
     /// The login at that imitation, if it has one.
     logins: Option<Logins>,
@@ -38,7 +38,7 @@ pub struct Plain {
 }
 
 impl Plain {
-    /// Starts clusters at these round-trip times, and a gateway with short timings. A distant cluster has a single broker.
+    /// Starts clusters at these round-trip times, and a gateway with short timings.
     /// Returns `None` if Kafka is missing.
     pub fn start(brokers: usize, distances: [Duration; 2]) -> anyhow::Result<Option<Self>> {
         Self::start_timed(Timings::Short, brokers, distances, &[])
@@ -81,7 +81,7 @@ impl Plain {
         });
         let Some(((old, near), (new, far))) = old?.zip(new?) else { return Ok(None) };
         let addresses = [(&old, &near), (&new, &far)].map(|(kafka, line)| {
-            line.as_ref().map_or_else(|| kafka.bootstrap(), |line| line.address().to_string())
+            line.first().map_or_else(|| kafka.bootstrap(), |line| line.address().to_string())
         });
         let [source, target] = addresses;
         let logins =
@@ -115,14 +115,20 @@ impl Plain {
         self.relay.as_ref().context("no service is imitated")
     }
 
-    /// Returns the line to that cluster, which must be distant.
+    /// Returns the line to the first broker of that cluster, which must be distant.
     pub fn active_line(&self) -> anyhow::Result<&Line> {
-        self.lines.get(usize::from(self.has_moved)).and_then(Option::as_ref).context("the cluster is near")
+        self.lines
+            .get(usize::from(self.has_moved))
+            .and_then(|lines| lines.first())
+            .context("the cluster is near")
     }
 
-    /// Returns the line to the other cluster, which must be distant.
+    /// Returns that of the other cluster, which must be distant.
     pub fn next_line(&self) -> anyhow::Result<&Line> {
-        self.lines.get(usize::from(!self.has_moved)).and_then(Option::as_ref).context("the cluster is near")
+        self.lines
+            .get(usize::from(!self.has_moved))
+            .and_then(|lines| lines.first())
+            .context("the cluster is near")
     }
 
     /// Starts a migration of all topics to the other cluster, which logs its steps.
@@ -178,15 +184,11 @@ fn gateway_with(logins: &Logins, timings: Timings, source: &str, target: &str) -
     Gateway::start_command(command)
 }
 
-fn cluster(
-    brokers: usize,
-    round_trip: Duration,
-    own: &[&str],
-) -> anyhow::Result<Option<(Kafka, Option<Line>)>> {
+fn cluster(brokers: usize, round_trip: Duration, own: &[&str]) -> anyhow::Result<Option<(Kafka, Vec<Line>)>> {
     let settings = [STEADY, &SETTINGS, own].concat();
     if round_trip.is_zero() {
-        return Ok(Kafka::start_with(brokers, &settings)?.map(|kafka| (kafka, None)));
+        return Ok(Kafka::start_with(brokers, &settings)?.map(|kafka| (kafka, Vec::new())));
     }
-    let line = Line::bind(round_trip)?;
-    Ok(line.start_broker(&settings)?.map(|kafka| (kafka, Some(line))))
+    let lines: Vec<Line> = (0..brokers).map(|_| Line::bind(round_trip)).collect::<anyhow::Result<_>>()?;
+    Ok(start_brokers(&lines, &settings)?.map(|kafka| (kafka, lines)))
 }

@@ -23,6 +23,7 @@ const BROKER_THREADS: f64 = 2.0;
 const LOAD_MAX: f64 = 0.9;
 /// The round-trip time from which on a nearer machine helps.
 const DISTANT: f64 = 0.002;
+const DISTANT_WITH_CHAINS: f64 = 0.02;
 
 /// The records of a partition that remain to be copied, and the rate of new ones.
 #[derive(Debug)]
@@ -136,8 +137,10 @@ impl Bottleneck<'_> {
                 ("the source".to_owned(), "under the rate limit".to_owned(), vec!["raise --bytes-per-second"])
             }
             Cause::RoundTrips(partition) => {
+                let has_chains = effort.partitions.get(partition).is_some_and(|one| one.has_chains);
+                let distant = if has_chains { DISTANT_WITH_CHAINS } else { DISTANT };
                 let remedies = [
-                    (speeds.target_round_trip >= DISTANT, "run the command near the target"),
+                    (speeds.target_round_trip >= distant, "run the command near the target"),
                     (effort.lacks_markers, "grant Alter on the target cluster for markers"),
                     (
                         effort.partitions.get(partition).is_some_and(|one| !one.per_offset.is_zero()),

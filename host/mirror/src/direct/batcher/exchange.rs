@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use uuid::Uuid;
+use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Partition;
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ApiKey;
@@ -10,12 +11,13 @@ use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use verbatim_protocol::messages::{
-    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProduceResponse, ProducerId, TopicName,
-    WriteTxnMarkersRequest,
+    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest, ProduceResponse,
+    ProducerId, TopicName, WriteTxnMarkersRequest,
 };
 use verbatim_protocol::protocol::StrBytes;
 
-use super::{Failure, Job, Kind, Outcome, PartitionLeader, Request};
+use super::in_sync::Question;
+use super::{Failure, Job, Kind, Markers, Outcome, PartitionLeader, Request, chains};
 use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 
 /// The first version of ListOffsets with an isolation level.
@@ -27,9 +29,15 @@ const STABLE: OffsetQuery = (-1, 1);
 /// A timestamp and an isolation level of ListOffsets.
 type OffsetQuery = (i64, i8);
 
+/// The requests of several partitions that travel together.
+type Round<'a> = Vec<(&'a PartitionLeader, &'a Request)>;
+
+/// The results of requests that have been written.
+pub(super) type Pending = BoxFuture<'static, Result<Responses, ClientError>>;
+
 /// The results by query, topic and index.
 #[derive(Default)]
-struct Responses {
+pub(super) struct Responses {
     results: HashMap<(OffsetQuery, StrBytes, i32), Result<i64, Failure>>,
 }
 
@@ -64,6 +72,11 @@ impl Responses {
         self.results.entry((question, topic.0.clone(), index)).or_insert(result);
     }
 
+    /// Adds later results for the partitions that have no error.
+    pub(super) fn extend(&mut self, later: Self) {
+        later.results.into_iter().for_each(|(key, result)| _ = self.results.entry(key).or_insert(result));
+    }
+
     fn listed(&mut self, question: OffsetQuery, response: &ListOffsetsResponse) {
         for topic in &response.topics {
             for one in &topic.partitions {
@@ -79,73 +92,86 @@ pub(super) async fn exchange(
     kind: Kind,
     jobs: &[Job],
 ) -> Result<Vec<Vec<Outcome>>, ClientError> {
-    let mut rounds = match kind {
+    let question = Question::new(connection, jobs);
+    let sent = match kind {
         Kind::Append | Kind::Bulk | Kind::Fill => append_all(connection, jobs).await?,
         Kind::Markers => vec![markers(connection, jobs).await?],
-        Kind::Delete => vec![delete(connection, jobs).await?],
-        Kind::Offsets => vec![offsets(connection, jobs).await?],
+        Kind::Chain => vec![chains::submit(connection, jobs).await?],
+        Kind::Delete => return Ok(outcomes(jobs, vec![delete(connection, jobs).await?])),
+        Kind::Offsets => return Ok(outcomes(jobs, vec![offsets(connection, jobs).await?])),
     };
-    let outcomes = jobs.iter().map(|job| {
-        job.requests
-            .iter()
-            .zip(&mut rounds)
-            .map(|(request, round)| round.take(&job.leader.partition, request))
-            .collect()
-    });
-    Ok(outcomes.collect())
+    let written = async {
+        let mut rounds = Vec::new();
+        for responses in sent {
+            rounds.push(responses.await?);
+        }
+        Ok(outcomes(jobs, rounds))
+    };
+    question.check(written).await
+}
+
+fn outcomes(jobs: &[Job], mut rounds: Vec<Responses>) -> Vec<Vec<Outcome>> {
+    let of_job = |job: &Job| {
+        let answered = job.requests.iter().zip(&mut rounds);
+        answered.map(|(request, round)| round.take(&job.leader.partition, request)).collect()
+    };
+    jobs.iter().map(of_job).collect()
 }
 
 /// Returns the requests that have this position in their jobs.
-fn round(jobs: &[Job], position: usize) -> impl Iterator<Item = (&PartitionLeader, &Request)> {
+pub(super) fn round(jobs: &[Job], position: usize) -> impl Iterator<Item = (&PartitionLeader, &Request)> {
     jobs.iter().filter_map(move |job| Some((&job.leader, job.requests.get(position)?)))
 }
 
-async fn append_all(connection: &Connection, jobs: &[Job]) -> Result<Vec<Responses>, ClientError> {
-    let (mut sent, mut rounds) = (Vec::new(), Vec::new());
+async fn append_all(connection: &Connection, jobs: &[Job]) -> Result<Vec<Pending>, ClientError> {
+    let mut sent = Vec::new();
     let last = jobs.iter().map(|job| job.requests.len()).max().unwrap_or(0).saturating_sub(1);
     for position in 0..=last {
         // The earlier requests share one timeout, so that together they delay the last one no longer than a single
         // request could.
         let timeout_ms =
             REPLICATION_MS / if position < last { i32::try_from(last).unwrap_or(i32::MAX) } else { 1 };
-        let submitted = append(connection, jobs, position, timeout_ms).await;
+        let submitted = append(connection, round(jobs, position).collect(), timeout_ms).await;
         sent.push(submitted.map_err(|error| if position == 0 { error } else { after_write(&error) })?);
     }
-    for responses in sent {
-        rounds.push(responses.await?);
-    }
-    Ok(rounds)
+    Ok(sent)
 }
 
 /// Turns an error into one that tells the caller that a write may have been sent.
-fn after_write(error: &ClientError) -> ClientError {
+pub(super) fn after_write(error: &ClientError) -> ClientError {
     ClientError::Closed { reason: error.to_string() }
 }
 
-async fn append(
+pub(super) async fn append(
     connection: &Connection,
-    jobs: &[Job],
-    position: usize,
+    round: Round<'_>,
     timeout_ms: i32,
-) -> Result<impl Future<Output = Result<Responses, ClientError>> + use<>, ClientError> {
-    let batches = round(jobs, position).filter_map(|(leader, request)| match request {
-        Request::Append(batch) | Request::Fill(batch) => Some((&*leader.partition, batch.clone())),
-        _ => None,
-    });
+) -> Result<Pending, ClientError> {
+    let (version, request) = produce(connection, &round)?;
+    let names = request.topic_data.iter().map(|topic| (topic.topic_id, topic.name.clone())).collect();
+    let response = connection.submit_produce(version, request.with_timeout_ms(timeout_ms)).await?;
+    Ok(Box::pin(async move { Ok(appended(response.await?, &names)) }))
+}
+
+/// Returns the request for the batches of a round, with its version.
+pub(super) fn produce(
+    connection: &Connection,
+    round: &Round<'_>,
+) -> Result<(i16, ProduceRequest), ClientError> {
     // With the topic id, a write that comes late cannot reach a later topic of the same name.
     let ids: HashMap<&str, _> =
-        jobs.iter().map(|job| (job.leader.partition.topic.as_str(), job.leader.topic_id)).collect();
+        round.iter().map(|(leader, _)| (leader.partition.topic.as_str(), leader.topic_id)).collect();
     let version = match ids.values().any(Uuid::is_nil) {
         true => requests::produce_version(connection)?,
         false => connection.version_of(ApiKey::Produce)?,
     };
-    let (mut request, mut names) = (requests::produce(batches).with_timeout_ms(timeout_ms), HashMap::new());
+    let batches =
+        round.iter().filter_map(|(leader, request)| Some((&*leader.partition, request.batch()?.clone())));
+    let mut request = requests::produce(batches);
     for topic in &mut request.topic_data {
         topic.topic_id = ids.get(topic.name.as_str()).copied().unwrap_or_default();
-        names.insert(topic.topic_id, topic.name.clone());
     }
-    let response = connection.submit_produce(version, request).await?;
-    Ok(async move { Ok(appended(response.await?, &names)) })
+    Ok((version, request))
 }
 
 fn appended(response: ProduceResponse, names: &HashMap<Uuid, TopicName>) -> Responses {
@@ -166,39 +192,50 @@ fn appended(response: ProduceResponse, names: &HashMap<Uuid, TopicName>) -> Resp
 }
 
 /// Writes markers, and asks for the ends without waiting in between. Kafka reports only one result for many markers.
-async fn markers(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
+async fn markers(connection: &Connection, jobs: &[Job]) -> Result<Pending, ClientError> {
+    let written = write_markers(connection, round(jobs, 0).collect()).await?;
+    let listed = list(connection, jobs, END).await.map_err(|error| after_write(&error))?;
+    Ok(Box::pin(async move {
+        let mut responses = written.await?;
+        responses.listed(END, &listed.await?);
+        Ok(responses)
+    }))
+}
+
+/// Writes the markers of a round. Only partitions with an error have a result.
+pub(super) async fn write_markers(connection: &Connection, round: Round<'_>) -> Result<Pending, ClientError> {
     // A broker appends to all partitions of an entry at once.
-    let mut entries: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (leader, request) in round(jobs, 0) {
-        if let Request::Markers { producer, generation, count } = *request {
-            entries
-                .entry((producer, generation, count))
-                .or_default()
-                .push((&*leader.partition, leader.partition.index));
+    let mut entries: BTreeMap<Markers, Vec<_>> = BTreeMap::new();
+    for (leader, request) in round {
+        if let Some(markers) = request.markers() {
+            entries.entry(markers).or_default().push((&*leader.partition, leader.partition.index));
         }
     }
-    let markers = entries.into_iter().flat_map(|((producer, generation, count), partitions)| {
-        let topics = by_topic(partitions).map(|(name, mut indexes)| {
-            // Probes of several tasks name the same partition, and Kafka would wait for a result of each.
-            indexes.sort_unstable();
-            indexes.dedup();
-            WritableTxnMarkerTopic::default().with_name(name).with_partition_indexes(indexes)
+    let markers =
+        entries.into_iter().flat_map(|(Markers { producer, epoch, generation, count }, partitions)| {
+            let topics = by_topic(partitions).map(|(name, mut indexes)| {
+                // Probes of several tasks name the same partition, and Kafka would wait for a result of each.
+                indexes.sort_unstable();
+                indexes.dedup();
+                WritableTxnMarkerTopic::default().with_name(name).with_partition_indexes(indexes)
+            });
+            let marker = WritableTxnMarker::default()
+                .with_producer_id(ProducerId(producer))
+                .with_producer_epoch(epoch)
+                .with_transaction_result(true);
+            vec![marker.with_coordinator_epoch(generation).with_topics(topics.collect()); count]
         });
-        let marker =
-            WritableTxnMarker::default().with_producer_id(ProducerId(producer)).with_transaction_result(true);
-        vec![marker.with_coordinator_epoch(generation).with_topics(topics.collect()); count]
-    });
     let request = WriteTxnMarkersRequest::default().with_markers(markers.collect());
     let written = connection.submit(connection.version_of(ApiKey::WriteTxnMarkers)?, &request).await?;
-    let listed = list(connection, jobs, END).await.map_err(|error| after_write(&error))?;
-    let mut responses = Responses::default();
-    for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
-        for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
-            responses.add(END, &topic.name, one.partition_index, Err((one.error_code, None)));
+    Ok(Box::pin(async move {
+        let mut responses = Responses::default();
+        for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
+            for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
+                responses.add(END, &topic.name, one.partition_index, Err((one.error_code, None)));
+            }
         }
-    }
-    responses.listed(END, &listed.await?);
-    Ok(responses)
+        Ok(responses)
+    }))
 }
 
 async fn offsets(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {

@@ -14,7 +14,7 @@ use crate::committed::{self, Scan};
 use crate::concurrently;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::foreign::{self, offset};
-use crate::direct::held::is_held;
+use crate::direct::lowering;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::inventory::{Inventory, Note};
 use crate::leaders::Leaders;
@@ -32,6 +32,7 @@ enum Reason {
     Diverged,
     Fillers,
     Behind,
+    Unreplicated,
     SourceUnknown,
     Incomplete,
 }
@@ -45,6 +46,7 @@ impl Reason {
             Self::Diverged => "diverged",
             Self::Fillers => "fillers",
             Self::Behind => Obstacle::Behind.name(),
+            Self::Unreplicated => "unreplicated",
             Self::SourceUnknown => Obstacle::SourceUnknown.name(),
             Self::Incomplete => "incomplete",
         }
@@ -65,6 +67,7 @@ impl Reason {
             Self::Behind => format!(
                 "end the open transactions at the source and let the mirror catch up, or accept missing records with {ALLOW_MISSING}"
             ),
+            Self::Unreplicated => format!("restore the replicas, or accept this risk with {ALLOW_MISSING}"),
             Self::SourceUnknown | Self::Incomplete => {
                 format!("let the mirror complete it, or accept this with {ALLOW_MISSING}")
             }
@@ -82,11 +85,13 @@ impl Run<'_> {
     /// Checks the sealed copies after the last write of a mirror, and proposes their ends. Unseals those that it refuses.
     pub(super) async fn find_ends(&mut self) {
         let names = self.names();
-        let (inspected, real) = tokio::join!(
-            self.inspect(|open| open.state.stage == Stage::Sealed, true),
-            self.claims.cluster.settings(None, &names)
-        );
-        let real = real.unwrap_or_default();
+        let configs = async {
+            let real = self.claims.cluster.settings(None, &names).await.unwrap_or_default();
+            (self.restore_min_insync(&real).await, real)
+        };
+        let (inspected, (restored, real)) =
+            tokio::join!(self.inspect(|open| open.state.stage == Stage::Sealed, true), configs);
+        let inspected = inspected.into_iter().zip(restored).map(|(ends, restored)| restored.and(ends));
         let mut results = Vec::new();
         for (open, ends) in self.open.iter_mut().zip(inspected) {
             let proposal = ends.and_then(|ends| {
@@ -206,7 +211,7 @@ fn promotion(claims: &Claims, claim: &Claim, ends: Vec<i64>, real: &ByTopic) -> 
     let configs = final_configs(claims, claim)
         .map_err(|error| NotPromoted::failed(&claim.topic, &error.explained()))?;
     let others = real.get(&claim.topic).and_then(|real| real.as_ref().ok()).map(|real| {
-        let overrides = real.all.iter().filter(|(name, one)| one.is_override && !is_held(name));
+        let overrides = real.all.iter().filter(|(name, one)| one.is_override && !configs.holds(name));
         overrides.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?))).collect()
     });
     Ok(Stage::Promoted { ends, configs, others, is_complete: false })
@@ -308,18 +313,30 @@ async fn reasons(
         );
         found.insert(Reason::Incomplete, fact);
     }
-    let wrong = match &checkpoint.spoiled {
-        None if end > checkpoint.end => {
-            foreign::after(PartitionAt { cluster: &claims.cluster, partition }, &checkpoint, end, true)
-                .await?
-                .map(|found| found.to_string())
-        }
-        spoiled => spoiled.clone(),
-    };
-    found.extend(
-        wrong.map(|why| (Reason::Diverged, format!("partition {index} differs from its source: {why}"))),
-    );
+    found.extend(unconfirmed(claims, claim, partition, &checkpoint, end).await?);
     Ok(found)
+}
+
+/// Returns the reason against the offsets from a checkpoint to `end`, which no mirror has confirmed.
+async fn unconfirmed(
+    claims: &Claims,
+    claim: &Claim,
+    partition: &Partition,
+    checkpoint: &Checkpoint,
+    end: i64,
+) -> Result<Option<(Reason, String)>, ClusterError> {
+    let diverged = |why: &str| {
+        (Reason::Diverged, format!("partition {} differs from its source: {why}", partition.index))
+    };
+    if checkpoint.spoiled.is_some() || end <= checkpoint.end {
+        return Ok(checkpoint.spoiled.as_deref().map(diverged));
+    }
+    let cluster = &claims.cluster;
+    if let Some(found) = foreign::after(PartitionAt { cluster, partition }, checkpoint, end, true).await? {
+        return Ok(Some(diverged(&found.to_string())));
+    }
+    let shortage = lowering::check(cluster, partition, lowering::min_insync(&claims.store, claim)).await?;
+    Ok(shortage.map(|fact| (Reason::Unreplicated, fact)))
 }
 
 /// Returns true if these offsets before the first record have fillers, and not the markers of a user who may not delete.
@@ -336,7 +353,9 @@ async fn has_start_fillers(
         .next()
         .await
         .map_err(|stop| committed::failure(partition, stop))?;
-    Ok(first.is_some_and(|batch| batch.header.producer_id == checkpoint.producer))
+    Ok(first.is_some_and(|batch| {
+        batch.header.producer_id == checkpoint.producer && !batch.header.attributes.is_control()
+    }))
 }
 
 #[cfg(test)]

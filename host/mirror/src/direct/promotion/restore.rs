@@ -11,7 +11,7 @@ use verbatim_net::backoff::Backoff;
 
 use super::{ASKED_MAX, NotPromoted, Open, Run};
 use crate::concurrently;
-use crate::configs::{Change, words};
+use crate::configs::{Change, MIN_INSYNC, words};
 use crate::direct::altering::Alteration;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::configuring::{Cause, Configuring, UnappliedChange, first_step};
@@ -68,6 +68,42 @@ impl Run<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Ends the [lowering](crate::direct::lowering) of sealed copies with the configs `real`. Applications can use a promoted
+    /// topic although its command is killed, so this cannot wait for the other configs.
+    pub(super) async fn restore_min_insync(&self, real: &ByTopic) -> Vec<Result<(), NotPromoted>> {
+        let restoring = self.open.iter().map(|open| {
+            let topic = &open.state.claim.topic;
+            Box::pin(async move {
+                let real = real.get(topic).and_then(|real| real.clone().ok());
+                let Err(denied) = self.raise(open, real).await else { return Ok(()) };
+                let may_pass = matches!(denied, Denied::Passing(_));
+                if !may_pass && self.options.allows_other_configs {
+                    return Ok(());
+                }
+                let why = format!(
+                    "its {MIN_INSYNC} cannot be restored: {denied}; let the target allow this, {REPEAT}"
+                );
+                Err(NotPromoted { may_pass, ..NotPromoted::failed(topic, &why) })
+            }) as BoxFuture<'_, _>
+        });
+        concurrently(ASKED_MAX, restoring.collect()).await
+    }
+
+    async fn raise(&self, Open { state, .. }: &Open, real: Option<TopicSettings>) -> Result<(), Denied> {
+        let configs = self.claims.store.held_configs(&state.claim)?;
+        if state.stage != Stage::Sealed || !configs.holds(MIN_INSYNC) {
+            return Ok(());
+        }
+        let real = match real {
+            Some(real) => real,
+            None => self.claims.real_configs(&state.claim.topic).await?,
+        };
+        let mut changes = configs.to_promote(&real);
+        changes.retain(|(name, _)| name == MIN_INSYNC);
+        let unmet = Configuring::copy(self.claims, &self.ignored, state, real).apply(changes).await?;
+        unmet.first().map_or(Ok(()), |unmet| Err(Denied::Unsupported(unmet.to_string())))
     }
 
     /// Changes the configs of all topics with few requests, as far as the target agrees at once. Returns true if none is left.

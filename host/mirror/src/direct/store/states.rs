@@ -11,7 +11,7 @@ use verbatim_client::cluster::ClusterError;
 use verbatim_client::table::register::{Proposal, proposal_key, step_of};
 
 use super::{Store, Table, decode, encode, key, lock, unreadable};
-use crate::direct::records::{Claim, CopyState, HeldConfigs, Promotion, Record as _, Stage};
+use crate::direct::records::{Claim, CopyState, HeldConfigs, Lowering, Promotion, Record as _, Stage};
 use crate::mutant::Mutant;
 
 const STAGE: &str = "stage";
@@ -82,10 +82,12 @@ impl Store {
 
     /// Returns the configs that a copy has after its promotion.
     pub(crate) fn held_configs(&self, copy: &Claim) -> Result<HeldConfigs, ClusterError> {
-        match self.stage(copy)? {
-            Stage::Promoted { configs, .. } => Ok(configs),
-            _ => Ok(self.get(copy, None)?.unwrap_or_default()),
+        if let Stage::Promoted { configs, .. } = self.stage(copy)? {
+            return Ok(configs);
         }
+        let mut configs = self.get(copy, None)?.unwrap_or_default();
+        self.get::<Lowering>(copy, None)?.into_iter().for_each(|lowering| lowering.hold_in(&mut configs));
+        Ok(configs)
     }
 
     /// Returns all names that are or were claimed.

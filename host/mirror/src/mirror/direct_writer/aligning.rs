@@ -16,6 +16,8 @@ use super::writer::{Aligned, check_not_promoted, failed};
 use super::{DirectTask, SessionCarryOver, spoiled};
 use crate::direct::batcher::{PartitionLeader, Request};
 use crate::direct::held::ConfiguredCopy;
+use crate::direct::layout::Layout;
+use crate::direct::lowering;
 use crate::direct::records::{Checkpoint, Fillers};
 use crate::mirror::audit::{Audit, stable};
 use crate::mirror::lineage;
@@ -47,6 +49,7 @@ pub(super) async fn align(
     // The semaphore is closed only when the whole mirror is dropped.
     let _turn = task.context.aligning.acquire().await;
     let end = settled_end(task, direct, &leader).await?;
+    check_replicas(job, &configured, checkpoint.end..end).await?;
     let start = direct.batcher.send(&leader, Request::Start, None).await.map_err(failed)?;
     task.handle.end(checkpoint.end.min(end));
     if end < checkpoint.end {
@@ -61,9 +64,10 @@ pub(super) async fn align(
     checkpoint.source_epoch = epoch_before.map(|epoch| (epoch, end));
     if std::mem::take(&mut carry_over.doubts_sequence) {
         let producers = task.context.target.producers(&task.copy).await.unwrap_or_default();
-        let own = producers.iter().find(|producer| producer.id == checkpoint.producer);
-        checkpoint.sequence =
-            own.map_or(checkpoint.sequence, |own| own.last_sequence.checked_add(1).unwrap_or(0));
+        if let Some(own) = producers.iter().find(|producer| producer.id == checkpoint.producer) {
+            checkpoint.epoch = own.epoch.try_into().unwrap_or(checkpoint.epoch);
+            checkpoint.sequence = own.last_sequence.checked_add(1).unwrap_or(0);
+        }
     }
     task.handle.end(end);
     Ok(Aligned { configured, leader, checkpoint, fillers, start, source, compared })
@@ -123,10 +127,44 @@ async fn lead(
         try_join_all(ids.iter().map(|id| direct.coordinators.init(leader.node, id)))
             .await
             .map_err(of_target)?;
-        direct.batcher.send(&leader, Request::End, None).await.map_err(failed)?;
-        sleep(QUIET).await;
+        if checkpoint.has_chain {
+            wait_for_chain(task, direct, &leader).await?;
+        } else {
+            direct.batcher.send(&leader, Request::End, None).await.map_err(failed)?;
+            sleep(QUIET).await;
+        }
     }
     Ok(leader)
+}
+
+/// Waits until the end of the copy stands still. A chain goes on although its mirror has given it up.
+async fn wait_for_chain(
+    task: &Task,
+    direct: &DirectTarget,
+    leader: &PartitionLeader,
+) -> Result<(), PartitionError> {
+    let mut end = settled_end(task, direct, leader).await?;
+    loop {
+        sleep(QUIET).await;
+        let earlier = std::mem::replace(&mut end, settled_end(task, direct, leader).await?);
+        if end == earlier {
+            return Ok(());
+        }
+    }
+}
+
+/// Checks that enough replicas have these unconfirmed offsets. The leader of a lowered copy does not.
+async fn check_replicas(
+    DirectTask { task, direct }: DirectTask<'_>,
+    configured: &ConfiguredCopy,
+    unconfirmed: Range<i64>,
+) -> Result<(), PartitionError> {
+    if unconfirmed.is_empty() {
+        return Ok(());
+    }
+    let needed = lowering::min_insync(&direct.claims.store, &configured.claim);
+    let shortage = lowering::check(&task.context.target, &task.copy, needed).await.map_err(of_target)?;
+    shortage.map_or(Ok(()), |fact| Err(PartitionError::retriable(format!("target: {fact}"))))
 }
 
 /// Returns the log end offset once all in-sync replicas have reached it. ListOffsets alone shows only the high watermark.
@@ -254,7 +292,13 @@ async fn check_records(
         ));
     }
     checkpoint.end = ours.end;
-    checkpoint.sequence = found.sequence.unwrap_or(checkpoint.sequence);
+    checkpoint.chain = Layout::default();
+    (checkpoint.epoch, checkpoint.sequence) =
+        found.sequence.unwrap_or((checkpoint.epoch, checkpoint.sequence));
+    if let Some(fence) = found.marker_epoch.filter(|epoch| *epoch > checkpoint.epoch) {
+        checkpoint.epoch = fence;
+        checkpoint.sequence = 0;
+    }
     checkpoint.first_record = checkpoint.first_record.or(found.first_record);
     checkpoint.last_record = found.last_record.or(checkpoint.last_record);
     // The active segment of a continued topic is taken to be no later than its last record.

@@ -16,6 +16,9 @@ use crate::mirror::partition_error::{PartitionError, RetriableError};
 use crate::mirror::status::Amount;
 
 const TOO_LARGE: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
+/// The refusals that have nothing to do with the batches of a partition.
+const OF_BROKERS: [ErrorCode; 3] =
+    [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas, ErrorCode::RequestTimedOut];
 /// Sequence numbers begin at 0 again after the largest one.
 const SEQUENCES: i32 = i32::MAX;
 /// The size from which on a batch indicates a backlog, which can saturate the network.
@@ -61,14 +64,14 @@ impl Writer<'_> {
         let request = if self.fillers == Some(Fillers::Start) { Request::Fill } else { Request::Append };
         let mut sequence = self.at.sequence;
         let requests = appends.iter().map(|append| {
-            let batch = append.by(self.at.producer, sequence)?;
+            let batch = append.by(self.at.producer, self.at.epoch, sequence)?;
             sequence = sequence_after(sequence, append);
             Ok(request(batch))
         });
         requests.collect()
     }
 
-    fn acknowledge(&mut self, append: &Append, base: i64) -> Result<(), SessionEnd> {
+    pub(super) fn acknowledge(&mut self, append: &Append, base: i64) -> Result<(), SessionEnd> {
         let (from, count) = (self.at.end, i64::from(append.count));
         if base != from {
             let range =
@@ -100,7 +103,7 @@ impl Writer<'_> {
     }
 
     /// Reports misplaced records that no alignment will find. A broker that has forgotten the producer cannot refuse them.
-    async fn report_if_late(&self, offsets: Range<i64>) {
+    pub(super) async fn report_if_late(&self, offsets: Range<i64>) {
         let (store, copy) = (&self.direct.claims.store, &self.task.copy);
         let state = store.sync().await.and_then(|()| store.state(&copy.topic));
         if !state.as_ref().is_ok_and(|state| state.stage == Stage::Copy) {
@@ -113,7 +116,11 @@ impl Writer<'_> {
 
     fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> SessionEnd {
         let Failure::Refused { code, .. } = failure else { return failed(failure).into() };
-        match ErrorCode::from_number(code) {
+        let code = ErrorCode::from_number(code);
+        if code.is_some_and(|code| !OF_BROKERS.contains(&code)) {
+            self.carry_over.append_refused_at = Some(Instant::now());
+        }
+        match code {
             Some(code) if TOO_LARGE.contains(&code) && records > 1 => {
                 self.carry_over.bytes_max =
                     Some(bytes.min(self.carry_over.bytes_max.unwrap_or(self.configured.merge_max)) / 2);
@@ -127,14 +134,17 @@ impl Writer<'_> {
                     .into()
             }
             code => {
-                self.carry_over.doubts_sequence = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+                self.carry_over.doubts_sequence = matches!(
+                    code,
+                    Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch)
+                );
                 moved(failure)
             }
         }
     }
 }
 
-const fn sequence_after(sequence: i32, append: &Append) -> i32 {
+pub(super) const fn sequence_after(sequence: i32, append: &Append) -> i32 {
     sequence.wrapping_add(append.count) & SEQUENCES
 }
 

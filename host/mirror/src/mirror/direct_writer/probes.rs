@@ -11,6 +11,7 @@ use super::rebatch::Append;
 use super::replicas;
 use super::writer::{POLICY_DELAY, failed, now};
 use crate::direct::batcher::{Failure, PartitionLeader, Request};
+use crate::direct::chains;
 use crate::direct::gap_method::{self, FORBIDDEN, GapMethod, MethodRefusal};
 use crate::mirror::audit::unreadable;
 use crate::mirror::gap_scan::EXCLUDE;
@@ -20,6 +21,7 @@ use crate::mirror::target::{DirectTarget, of_target};
 /// The time within which all brokers know a new topic, and the pause between two attempts.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(100);
+const CHAIN_DOUBT: Duration = Duration::from_secs(1);
 const START_FILLERS: u64 = 100;
 /// The errors for batches that a target does not store.
 const UNWANTED: [ErrorCode; 3] =
@@ -37,6 +39,14 @@ impl DirectTarget {
         let clients = self.clients();
         Box::pin(repeat(Duration::ZERO, move || async move {
             gap_method::probe_at(clients, Some(scratch)).await.map_err(of_target)
+        }))
+    }
+
+    /// Writes a chain, and one that the target must end. A failure may also be that of a connection, so it is repeated.
+    pub(in crate::mirror) fn probe_chains<'a>(&'a self, scratch: &'a Partition) -> BoxFuture<'a, Probed<()>> {
+        let clients = self.clients();
+        Box::pin(repeat(CHAIN_DOUBT, move || async move {
+            chains::probe(clients, Some(scratch)).await.map_err(of_target)
         }))
     }
 
@@ -76,7 +86,8 @@ impl DirectTarget {
     async fn write_fillers(&self, scratch: &Partition, fillers: &Append) -> Result<i64, PartitionError> {
         let written = repeat(Duration::ZERO, || async {
             let producer = self.coordinators.new_producer().await.map_err(of_target)?;
-            let (leader, batch) = (self.lead(scratch).await?, fillers.by(producer, 0).map_err(unreadable)?);
+            let (leader, batch) =
+                (self.lead(scratch).await?, fillers.by(producer, 0, 0).map_err(unreadable)?);
             match judge("Produce", self.batcher.send(&leader, Request::Append(batch), None).await)? {
                 Ok(_) => self.batcher.send(&leader, Request::End, None).await.map(Ok).map_err(failed),
                 refused => Ok(refused),

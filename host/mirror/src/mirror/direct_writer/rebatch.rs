@@ -104,6 +104,18 @@ impl Rebatcher {
             || self.batches.front().is_some_and(|next| has_records(next) && next.header.base_offset == offset)
     }
 
+    /// Returns true if records follow this number of gaps after `end`, within this number of bytes.
+    pub(super) fn has_gaps(&self, count: usize, mut end: i64, bytes_max: usize) -> bool {
+        let mut bytes = 0_usize;
+        let near = self.batches.iter().filter(|batch| has_records(batch)).take_while(|batch| {
+            bytes = bytes.saturating_add(batch.payload.len());
+            bytes <= bytes_max
+        });
+        let after_gaps =
+            near.filter(|batch| batch.header.base_offset > std::mem::replace(&mut end, batch.end()));
+        after_gaps.take(count).count() == count
+    }
+
     /// Returns true if the next write merges many compressed records.
     pub(super) fn compresses_much(&self, limits: Limits) -> bool {
         let is_merged = |batch: &&Batch| {
@@ -358,7 +370,12 @@ impl Append {
     }
 
     /// Returns the bytes of the batch.
-    pub(super) fn by(&self, producer_id: i64, base_sequence: i32) -> Result<Bytes, String> {
+    pub(super) fn by(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        base_sequence: i32,
+    ) -> Result<Bytes, String> {
         let header = Header {
             base_offset: 0,
             batch_length: 0,
@@ -370,7 +387,7 @@ impl Append {
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
             producer_id,
-            producer_epoch: 0,
+            producer_epoch,
             base_sequence,
             record_count: self.count,
         };

@@ -4,20 +4,17 @@ use uuid::Uuid;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
-use verbatim_protocol::messages::{FetchRequest, MetadataRequest, TopicName};
+use verbatim_protocol::messages::{FetchRequest, TopicName};
 
 use super::SessionEnd;
 use super::writer::Writer;
 use crate::committed::{self, Batch};
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::of_target;
-use crate::requests::text;
+use crate::requests::{METADATA_FROM, metadata, text};
 
 /// The first version of Fetch that followers answer to consumers (KIP-392).
 const FETCH_FROM: i16 = 11;
-/// The first version of Metadata that can forbid the creation of topics.
-const METADATA_FROM: i16 = 4;
 /// Redpanda's followers answer only a consumer with a rack. No broker has this one, so that no leader refers to another replica.
 const RACK: &str = "__verbatim_direct";
 
@@ -29,9 +26,7 @@ pub(super) struct Replica {
 
 /// Returns the replicas of a partition.
 pub(super) async fn of(target: &Cluster, copy: &Partition) -> Result<Vec<Replica>, PartitionError> {
-    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(&copy.topic))));
-    let request =
-        MetadataRequest::default().with_allow_auto_topic_creation(false).with_topics(Some(vec![topic]));
+    let request = metadata([copy.topic.as_str()]);
     let response = target.call_any("Metadata", METADATA_FROM, &request, |_| 0).await.map_err(of_target)?;
     let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let found = partitions.find(|one| one.partition_index == copy.index && !one.replica_nodes.is_empty());

@@ -11,14 +11,14 @@ use verbatim_client::membership::Lease;
 use verbatim_protocol::error::ErrorCode;
 
 use super::{DirectTask, SessionCarryOver, SessionEnd};
-use crate::direct::WRITE_LEASE;
-use crate::direct::batcher::{Failure, Outcome, PartitionLeader, Permit, Request};
+use crate::direct::batcher::{Failure, Markers, Outcome, PartitionLeader, Permit, Request};
 use crate::direct::gap_method::{FORBIDDEN, GapMethod, Gaps};
 use crate::direct::held::{CLEANUP_POLICY, ConfiguredCopy};
 use crate::direct::mandate::closed;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
+use crate::direct::{WRITE_LEASE, lowering};
 use crate::inventory::now_ms;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
@@ -50,6 +50,8 @@ pub(super) struct Writer<'a> {
     pub(super) acknowledged_ms: Option<i64>,
     /// The end of the last write that may have been slow to reach the log.
     pub(super) queued_at: Option<Instant>,
+    /// True once this session has written markers and waited for their result.
+    pub(super) has_marked: bool,
     permit: Arc<WritePermit>,
     saved: (Checkpoint, Instant),
     transactors: Vec<Transactor>,
@@ -70,6 +72,10 @@ impl Permit for WritePermit {
         self.lease.is_held()
             && self.store.is_newer_than(WRITE_LEASE)
             && check_not_promoted(&self.store, &self.configured.claim).is_ok()
+    }
+
+    fn min_insync(&self) -> usize {
+        lowering::min_insync(&self.store, &self.configured.claim)
     }
 }
 
@@ -103,6 +109,7 @@ impl<'a> Writer<'a> {
             leader,
             acknowledged_ms: None,
             queued_at: None,
+            has_marked: false,
             permit,
             saved,
             transactors: Vec::new(),
@@ -155,16 +162,25 @@ impl<'a> Writer<'a> {
             self.at.has_markers = true;
             self.save().await?;
         }
+        if self.at.has_chain && gap_method == GapMethod::Markers {
+            Box::pin(self.fence()).await?;
+        }
         while self.at.end < to {
             let count = gap_method.next_round(to.abs_diff(self.at.end));
-            let (producer, generation) = (self.at.marker_producer, self.at.generation);
+            let markers = Markers {
+                producer: self.at.marker_producer,
+                epoch: 0,
+                generation: self.at.generation,
+                count,
+            };
             let end = match gap_method {
-                GapMethod::Markers => self.write(Request::Markers { producer, generation, count }).await?,
+                GapMethod::Markers => self.write(Request::Markers(markers)).await?,
                 GapMethod::Transactions => self.transact(count).await?,
             };
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             self.expect(end.map_err(moved)?, self.at.end.saturating_add(count))?;
             self.advance(count, Amount::default());
+            self.has_marked = gap_method == GapMethod::Markers;
             self.save_if_due().await?;
         }
         Ok(())
@@ -239,7 +255,7 @@ impl<'a> Writer<'a> {
         Ok(self.carry_over.refused_at.is_some_and(|since| since.elapsed() >= POLICY_DELAY))
     }
 
-    async fn write(&mut self, request: Request) -> Result<Outcome, SessionEnd> {
+    pub(super) async fn write(&mut self, request: Request) -> Result<Outcome, SessionEnd> {
         self.write_all(vec![request]).await?.pop().ok_or(SessionEnd::Again)
     }
 
@@ -257,7 +273,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn expect(&self, end: i64, expected: i64) -> Result<(), SessionEnd> {
+    pub(super) fn expect(&self, end: i64, expected: i64) -> Result<(), SessionEnd> {
         if end == expected {
             return Ok(());
         }

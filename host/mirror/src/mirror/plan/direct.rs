@@ -1,5 +1,6 @@
 //! The part of a dry run that only direct copies need: what the target allows, and what the gaps of each topic cost.
 
+mod chains;
 mod gaps;
 mod rehearsal;
 mod services;
@@ -31,6 +32,9 @@ pub(super) struct TargetAbilities {
     refusal: Option<String>,
     /// True if the target refuses the configs for fillers in gaps. Asked once, because it counts against the controller's quota.
     refuses_cleaning: OnceCell<bool>,
+    /// The reason why the target is unfit for chains, and true if it refuses their config. Asked for the first topic with gaps.
+    unfit_for_chains: OnceCell<Option<String>>,
+    refuses_lowering: OnceCell<bool>,
 }
 
 impl TargetAbilities {
@@ -49,7 +53,15 @@ impl TargetAbilities {
         let refusal = claims.prepare_state_topic(true).await.err().map(|denied| denied.to_string());
         let gap_method = direct.gap_method(true).await?;
         let round_trip = round_trip(&claims.cluster).await;
-        Ok(Self { gap_method, round_trip, missing, refusal, refuses_cleaning: OnceCell::new() })
+        Ok(Self {
+            gap_method,
+            round_trip,
+            missing,
+            refusal,
+            refuses_cleaning: OnceCell::new(),
+            unfit_for_chains: OnceCell::new(),
+            refuses_lowering: OnceCell::new(),
+        })
     }
 
     pub(super) fn note(&self) -> String {

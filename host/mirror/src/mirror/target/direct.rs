@@ -1,5 +1,6 @@
 //! A target that is any Kafka cluster: the resources that its partitions share, and the configs of its copies.
 
+mod chaining;
 mod claiming;
 mod creation;
 mod holding;
@@ -23,7 +24,6 @@ use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::configuring::{Configuring, IgnoredChanges};
 use crate::direct::expirations::Expirations;
 use crate::direct::gap_method::{self, Clients, FORBIDDEN, GapMethod, MethodRefusal};
-use crate::direct::held;
 use crate::direct::housekeeping::Housekeeping;
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
 
@@ -78,6 +78,7 @@ pub(in crate::mirror) struct DirectTarget {
     unclaimed: Mutex<Unclaimed>,
     validated: Mutex<creation::Validated>,
     ignored: IgnoredChanges,
+    chaining: chaining::Chaining,
     watched: Mutex<holding::ConfigWatch>,
     trials: tokio::sync::Mutex<trials::Trials>,
     has_state_topic: OnceCell<()>,
@@ -119,6 +120,7 @@ impl DirectTarget {
             unclaimed: Mutex::default(),
             validated: Mutex::default(),
             ignored: IgnoredChanges::default(),
+            chaining: chaining::Chaining::default(),
             watched: Mutex::default(),
             trials: tokio::sync::Mutex::default(),
             has_state_topic: OnceCell::new(),
@@ -218,12 +220,12 @@ impl DirectTarget {
                     "topic {topic} is not changed, because it was promoted or replaced"
                 )));
             };
+            let mut configs = store.held_configs(&state.claim)?;
             let (stored, at_once): (Vec<_>, Vec<_>) = changes
                 .iter()
                 .cloned()
-                .partition(|(name, _)| name.starts_with(PREFIX) || held::is_held(name));
-            let later: Vec<Change> = stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
-            let mut configs = store.held_configs(&state.claim)?;
+                .partition(|(name, _)| name.starts_with(PREFIX) || configs.holds(name));
+            let later: Vec<Change> = stored.iter().filter(|(name, _)| configs.holds(name)).cloned().collect();
             if !later.is_empty() || !at_once.is_empty() {
                 self.config.mandate().check().await?;
                 let real = claims.real_configs(topic).await?;

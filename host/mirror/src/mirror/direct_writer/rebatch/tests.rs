@@ -87,7 +87,7 @@ proptest! {
                     end = to;
                 }
                 Step::Append(append) => {
-                    let mut batch = append.by(1, 0).unwrap().to_vec();
+                    let mut batch = append.by(1, 0, 0).unwrap().to_vec();
                     prop_assert!(crc_matches(&batch) && !append.attributes.is_transactional());
                     let has_codec = |one: &Described| Codec::ALL.get(one.2).copied() == append.attributes.codec().ok();
                     prop_assert!(append.records == 0 || described.iter().any(has_codec), "the source lacks the codec");
@@ -138,7 +138,7 @@ fn fillers_before_the_start_fit_their_limit() {
         [(1, 1_000_000, 1), (1 << 40, 1_000_000, 100_000), (1 << 40, 1_000, 100), (5, 0, 1)]
     {
         let fillers = Append::before_start(offsets, bytes_max, 123).unwrap();
-        let stored = records(&fillers.by(1, 0).unwrap(), &[]);
+        let stored = records(&fillers.by(1, 0, 0).unwrap(), &[]);
         assert_eq!(
             (fillers.count, stored.len(), fillers.real),
             (count, usize::try_from(count).unwrap(), None)

@@ -3,9 +3,11 @@
 use tokio::time::Instant;
 
 use super::Session;
+use crate::direct::chains::GAPS_MIN;
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::direct_writer::SessionEnd;
+use crate::mirror::direct_writer::chaining::Chain;
 use crate::mirror::direct_writer::rebatch::{Append, Limits, Rebatcher, Step};
 use crate::mirror::direct_writer::writer::Writer;
 use crate::mirror::gap_scan::is_later;
@@ -18,6 +20,8 @@ const PASS_MIN: usize = 48 * 1024;
 const MERGED_PER_MICRO: usize = 50;
 /// A merged batch spans at most this part of `segment.ms`.
 const SEGMENT_PARTS: i64 = 8;
+/// The largest gap in a chain, whose markers share one request.
+const GAP_MAX: u64 = 1_000;
 
 impl Session<'_> {
     pub(super) async fn write(&mut self, mut rebatcher: Rebatcher) -> Result<(), SessionEnd> {
@@ -58,8 +62,16 @@ impl Session<'_> {
             if is_compacted {
                 writer.wait_for_rolls().await?;
             }
+            let is_chained = matches!(&step, Step::Append(first) if self.is_worth_a_chain(first, &rebatcher, limits))
+                && Box::pin(self.writer.may_chain()).await;
+            let writer = &mut self.writer;
             match step {
                 Step::Gap(to) => writer.fill(to).await?,
+                Step::Append(first) if is_chained => {
+                    let chain = Box::pin(self.link(first, &mut rebatcher, limits)).await?;
+                    let _appending = self.task.topic.appending.read().await;
+                    Box::pin(self.writer.chain(chain)).await?;
+                }
                 // The next write depends on the result of this one.
                 Step::Append(append)
                     if is_compacted
@@ -82,6 +94,39 @@ impl Session<'_> {
                 }
             }
         }
+    }
+
+    /// Returns true if enough gaps follow this append, and none of them gets fillers.
+    fn is_worth_a_chain(&self, first: &Append, rebatcher: &Rebatcher, limits: Limits) -> bool {
+        let Writer { at, fillers, carry_over, .. } = &self.writer;
+        let end = at.end.saturating_add(first.count.into());
+        fillers.is_none()
+            && at.end >= limits.fillers_until
+            && !limits.is_single
+            && rebatcher.has_gaps(GAPS_MIN, end, carry_over.chain_length.bytes())
+    }
+
+    /// Builds the chain that begins with this append. A gap at its end is left to the next step.
+    async fn link(
+        &self,
+        first: Append,
+        rebatcher: &mut Rebatcher,
+        limits: Limits,
+    ) -> Result<Chain, SessionEnd> {
+        let Writer { at, direct, carry_over, .. } = &self.writer;
+        let length = carry_over.chain_length;
+        let mut chain = Chain::new(at.end, first);
+        let mut markers = 0;
+        while chain.appends() < length.appends() && chain.bytes < length.bytes() {
+            match rebatch(direct, rebatcher, chain.end.saturating_add(markers.into()), limits).await? {
+                Some(Step::Append(append)) => chain.push(std::mem::take(&mut markers), append),
+                Some(Step::Gap(to)) if to.abs_diff(chain.end) <= GAP_MAX.min(direct.config.markers_max) => {
+                    markers = u32::try_from(to.abs_diff(chain.end)).unwrap_or(u32::MAX);
+                }
+                _ => break,
+            }
+        }
+        Ok(chain)
     }
 
     /// Adds the next appends, as far as they may be in flight together. A gap ends them, because markers have no sequence numbers.

@@ -61,6 +61,9 @@ struct Total {
     filled: Cost,
     marked: Cost,
     effort: Effort,
+    /// True if its markers are written in chains, or else the reason if they could be.
+    has_chains: bool,
+    without_chains: Option<String>,
 }
 
 impl Total {
@@ -71,8 +74,10 @@ impl Total {
         gap_method: Option<GapMethod>,
         round_trip: Duration,
     ) {
-        let mark =
-            |gaps| gap_method.map(|gap_method| gap_method.cost_in_copy(gaps, round_trip)).unwrap_or_default();
+        let mark = |gaps| match gap_method {
+            Some(_) if self.has_chains => GapMethod::cost_in_chains(gaps, round_trip),
+            gap_method => gap_method.map(|method| method.cost_in_copy(gaps, round_trip)).unwrap_or_default(),
+        };
         let start = Cost::of_fillers(one.before_start, false, round_trip);
         let (filled, marked) = (Cost::of_fillers(one.filled.offsets, true, round_trip), mark(one.marked));
         let effort = PartitionEffort {
@@ -80,6 +85,7 @@ impl Total {
             gaps: filled.time.saturating_add(marked.time),
             start_work: start.work,
             gaps_work: filled.work.saturating_add(marked.work),
+            has_chains: self.has_chains,
             per_offset: scaled(mark(one.latest.0).time, 1, one.latest.1),
         };
         self.effort.partitions.insert(partition, effort);
@@ -125,7 +131,7 @@ impl TargetAbilities {
         notes: &mut Vec<DirectNote>,
     ) -> Result<Effort, PartitionError> {
         let is_compacted = configs::is_compacted(topic);
-        let total = self.estimate(source, direct, planned, fillable).await?;
+        let total = self.estimate(source, direct, planned, topic, fillable).await?;
         let Estimate { before_start, filled, marked, has_transactions, .. } = total.gaps;
         let (has_fillers, mut effort) = (before_start > 0 || filled.offsets > 0, total.effort);
         if before_start > 0 {
@@ -156,6 +162,11 @@ impl TargetAbilities {
             let gap_method = FatalError::check_gaps(&what, marked, self.gap_method.clone(), direct)
                 .map_err(PartitionError::Fatal)?;
             notes.push(Filling(format!("{what} are filled with {}: {}", gap_method.name(), total.marked)));
+            notes.extend(
+                total
+                    .without_chains
+                    .map(|why| Filling(format!("each gap takes two round trips, because {why}"))),
+            );
         } else if !has_fillers {
             notes.push(Filling("no gaps were found".to_owned()));
         }
@@ -186,6 +197,7 @@ impl TargetAbilities {
         source: &SourceLogs<'_>,
         direct: &DirectTarget,
         planned: &PlannedTopic,
+        topic: &TopicSettings,
         Fillable { start: may_delete, gaps: may_clean }: Fillable,
     ) -> Result<Total, PartitionError> {
         let cleaner = match may_clean {
@@ -209,8 +221,14 @@ impl TargetAbilities {
         }
         let sampled = concurrently(ASKING_MAX, reading).await;
         let (mut all, gap_method) = (Total::default(), self.gap_method.clone().ok());
-        for (of, one) in planned.partitions.iter().zip(sampled) {
-            let mut one: Estimate = one?;
+        let sampled: Vec<Estimate> = sampled.into_iter().collect::<Result<_, _>>()?;
+        if gap_method == Some(GapMethod::Markers)
+            && sampled.iter().any(|one| one.has_transactions || one.marked.count > 0)
+        {
+            all.without_chains = self.obstacle_to_chains(direct, planned, topic).await?;
+            all.has_chains = all.without_chains.is_none();
+        }
+        for (of, mut one) in planned.partitions.iter().zip(sampled) {
             if !may_delete {
                 one.marked.add(take(&mut one.before_start));
             }

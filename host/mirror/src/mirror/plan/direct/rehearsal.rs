@@ -232,6 +232,8 @@ async fn check_records(
             missing: Vec::new(),
             refusal: None,
             refuses_cleaning: OnceCell::new(),
+            unfit_for_chains: OnceCell::new(),
+            refuses_lowering: OnceCell::new(),
         };
         allowed
             .check_gaps(source, direct, &planned, &topic.configs, within(assumed), &mut Vec::new())

@@ -41,7 +41,14 @@ impl TargetAbilities {
         notes: &mut Vec<DirectNote>,
     ) -> Result<Effort, PartitionError> {
         let assumed = Fillable::assumed(topic, denied);
-        let ask = || refuses_cleaning(&direct.claims, &planned.target_topic);
+        let ask = || {
+            refuses(
+                &direct.claims,
+                &planned.target_topic,
+                &[(CLEANUP_POLICY, "compact")],
+                &[ROLLING, DIRTY_RATIO],
+            )
+        };
         if assumed.gaps && planned.step == Step::Create && *self.refuses_cleaning.get_or_init(ask).await {
             let mut found = Vec::new();
             let narrower = Fillable { gaps: false, ..assumed };
@@ -55,12 +62,16 @@ impl TargetAbilities {
     }
 }
 
-/// Returns true if the target would create a compacted topic, but not with the configs that make its cleaner remove fillers.
-async fn refuses_cleaning(claims: &Claims, name: &str) -> bool {
+/// Returns true if the target would create a topic with the configs `usual`, but not with `more` too.
+pub(super) async fn refuses(
+    claims: &Claims,
+    name: &str,
+    usual: &[(&str, &str)],
+    more: &[(&str, &str)],
+) -> bool {
     let validate = |configs: &[(&str, &str)]| {
         claims.create(vec![requests::topic(name, 1, None, configs.iter().copied())], true)
     };
-    let compact = (CLEANUP_POLICY, "compact");
-    matches!(validate(&[compact, ROLLING, DIRTY_RATIO]).await.as_slice(), [Err(Denied::Refused { .. })])
-        && matches!(validate(&[compact]).await.as_slice(), [Ok(_)])
+    matches!(validate(&[usual, more].concat()).await.as_slice(), [Err(Denied::Refused { .. })])
+        && matches!(validate(usual).await.as_slice(), [Ok(_)])
 }

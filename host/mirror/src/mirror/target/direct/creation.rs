@@ -285,6 +285,14 @@ impl DirectTarget {
         self.wanted.clone().into_iter().filter(|(name, _)| is_own(name, topic)).collect()
     }
 
+    /// Returns a source's configs with those that the user has chosen for its copy.
+    pub(in crate::mirror) fn with_chosen(&self, mut source: TopicSettings) -> TopicSettings {
+        source
+            .all
+            .extend(self.wanted.iter().map(|(name, value)| (name.clone(), Setting::new(Some(value), None))));
+        source
+    }
+
     fn with_own(&self, mut topic: TopicSettings) -> TopicSettings {
         let own = self.own_properties(&topic).into_iter();
         topic.all.extend(own.map(|(name, value)| (name, Setting::new(Some(&value), None))));

@@ -29,6 +29,7 @@ pub(super) enum Step {
     Holding,
     Start,
     Markers,
+    Chains,
     Transactions,
     Fillers,
     Promotion,
@@ -65,6 +66,7 @@ impl Step {
             Self::Holding => "temporary configs",
             Self::Start => "the log start",
             Self::Markers => GapMethod::Markers.name(),
+            Self::Chains => "chains",
             Self::Transactions => GapMethod::Transactions.name(),
             Self::Fillers => "fillers",
             Self::Promotion => "final configs",
@@ -158,6 +160,10 @@ impl<'a> Rehearser<'a> {
         found.steps.push(Step::Holding);
         let step = if gap_method == Ok(GapMethod::Markers) { Step::Markers } else { Step::Transactions };
         found.note(step, gap_method.map(drop), "the copy stops at a gap that needs transaction markers");
+        if step == Step::Markers && !configured.may_restamp {
+            let chains = direct.try_chains(topic).await?;
+            found.note(Step::Chains, chains, "any transactions take two round trips each");
+        }
         let start = match configured.may_delete {
             true => direct.probe_start(&partition).await,
             false => Ok(Err("the target keeps cleanup.policy=compact".to_owned())),
