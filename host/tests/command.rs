@@ -160,7 +160,8 @@ fn a_verifier_is_configured_by_flags_environment_and_file() {
 
 #[test]
 fn a_mirror_reports_an_unreachable_broker_before_it_gives_up() {
-    let (nowhere, target) = ("127.0.0.1:1", "127.0.0.1:2");
+    let nowhere = "127.0.0.1:1";
+    let target = "127.0.0.1:2";
     let mut mirror = verbatim();
     mirror.args(["mirror", "--source", nowhere, "--target", target, "--topics", "a"]);
     let mut child = mirror.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();

@@ -93,8 +93,9 @@ fn report(workload: &str, pairs: &[(Steps, Steps)]) -> anyhow::Result<()> {
             let value = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
             (value(values.len().saturating_sub(1) / 2) * value(values.len() / 2)).sqrt()
         };
-        let (this, other, ratio) =
-            (median(|pair| pair.0), median(|pair| pair.1), median(|pair| pair.0 / pair.1));
+        let this = median(|pair| pair.0);
+        let other = median(|pair| pair.1);
+        let ratio = median(|pair| pair.0 / pair.1);
         println!("{:<32} {this:>7.2} {other:>7.2} {ratio:>7.2}", format!("{workload}: {step}"));
     }
     Ok(())

@@ -45,7 +45,8 @@ fn main() -> anyhow::Result<()> {
     let broker = Client::connect(*kafka.addresses().first().context("no broker")?)?;
     replicate(&kafka, &host, &broker)?;
 
-    let (partitions, arguments) = (MANY.to_string(), ["--replication-factor", "3", "--config", EXACT]);
+    let partitions = MANY.to_string();
+    let arguments = ["--replication-factor", "3", "--config", EXACT];
     host.verbatim(
         &[&["topic", "create", "many", "--partitions", &partitions], &arguments[..]].concat(),
         b"",
@@ -85,7 +86,8 @@ fn replicate(kafka: &Kafka, host: &Host, broker: &Client) -> anyhow::Result<()> 
     let batch = u32::try_from(RECORDS.0.saturating_mul(RECORDS.1))?;
     let megabytes = f64::from(BATCHES) * f64::from(PARTITIONS) * f64::from(batch) * 3.0 / 1e6;
     for ((topic, leader), process) in ["copy", "stock"].into_iter().zip(LEADERS).zip(processes) {
-        let (began, cpu) = (Instant::now(), verbatim_tests::run::cpu_seconds(process)?);
+        let began = Instant::now();
+        let cpu = verbatim_tests::run::cpu_seconds(process)?;
         let partition = |index: i32| {
             let followers = (1..=4).filter(|node| *node != second(index));
             let replicas = std::iter::once(leader).chain(followers).map(BrokerId).collect();
@@ -106,8 +108,8 @@ fn replicate(kafka: &Kafka, host: &Host, broker: &Client) -> anyhow::Result<()> 
         wait_until(broker, topic, |partition| {
             partition.replica_nodes.len() == 4 && partition.isr_nodes.len() == 4
         })?;
-        let (seconds, cpu) =
-            (began.elapsed().as_secs_f64(), verbatim_tests::run::cpu_seconds(process)? - cpu);
+        let seconds = began.elapsed().as_secs_f64();
+        let cpu = verbatim_tests::run::cpu_seconds(process)? - cpu;
         println!(
             "three followers fetched {megabytes:.0} MB from `{topic}`: {:.0} MB/s, {cpu:.2} s of the leader's processor time",
             megabytes / seconds
@@ -123,7 +125,8 @@ fn fill(host: &Client, stock: &Client) -> anyhow::Result<()> {
     let per_batch = i64::try_from(RECORDS.0)?;
     for index in 0..PARTITIONS {
         for number in 0..i64::from(BATCHES) {
-            let (base, before) = (number.saturating_mul(per_batch), if number == 0 { -1 } else { 1 });
+            let base = number.saturating_mul(per_batch);
+            let before = if number == 0 { -1 } else { 1 };
             let records = batch(base, 1, &values)?;
             let tag = order((base, before), (0, base.saturating_add(per_batch)), 1);
             let ordinary = batch(0, -1, &values)?;

@@ -73,7 +73,8 @@ async fn measure(host: &Host, idle: usize, seconds: Duration) -> anyhow::Result<
 /// Opens this number of connections, each with a handshake.
 async fn hold(address: SocketAddr, count: usize) -> anyhow::Result<Vec<TcpStream>> {
     let hello = request::encode(0, 1, None, &Request::ApiVersions(ApiVersionsRequest::default()))?;
-    let (mut opening, mut held) = (JoinSet::new(), Vec::with_capacity(count));
+    let mut opening = JoinSet::new();
+    let mut held = Vec::with_capacity(count);
     for index in 0..count {
         if index >= OPENING {
             held.push(opening.join_next().await.context("nothing is opening")???);

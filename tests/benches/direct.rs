@@ -58,7 +58,8 @@ const HISTORY: Duration = Duration::from_secs(40);
 
 fn main() -> anyhow::Result<()> {
     let Some(bench) = Comparison::start(true)? else { return Ok(()) };
-    let (mut cases, mut migrations) = (Vec::new(), Vec::new());
+    let mut cases = Vec::new();
+    let mut migrations = Vec::new();
     for (topic, distances) in TOPICS.into_iter().filter(|(topic, _)| is_selected(topic.name)) {
         let filled = &bench.fill(topic)?;
         for &distant in distances {
@@ -96,7 +97,8 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn copy(bench: &Comparison, filled: &Filled, distant: Distant, name: &str) -> anyhow::Result<(Run, Cost)> {
-    let (client, [source, target]) = (bench::client(&bench.target)?, bench.addresses(distant));
+    let client = bench::client(&bench.target)?;
+    let [source, target] = bench.addresses(distant);
     bench.verbatim((filled.topic.name, name), &["--direct", "--source", &source, "--target", &target], || {
         bench.wait_for_first_record(filled, name)?;
         bench.clock(None, || filled.wait_for_ends(&client, name))
@@ -116,12 +118,14 @@ fn migrate(bench: &Comparison, filled: &Filled, distant: Distant) -> anyhow::Res
 
 /// Migrates a topic with running producers to a broker that has just started.
 fn migrate_busy(bench: &Comparison, topic: &str, round_trip: Duration) -> anyhow::Result<Value> {
-    let (line, python) = (Line::bind(round_trip)?, tools::python("committing.py")?.context("no Python")?);
+    let line = Line::bind(round_trip)?;
+    let python = tools::python("committing.py")?.context("no Python")?;
     bench::create_topic(&bench::client(&bench.source)?, topic, TRAFFIC[0])?;
     let mut command = Command::new(python.program());
     command.args(python.script()).args([&bench.source.bootstrap(), topic]);
     let _producers = Killed(command.args(TRAFFIC.map(|number| number.to_string())).spawn()?);
-    let (began, _target) = (Instant::now(), line.start_broker(&[STEADY, BROKER].concat())?);
+    let began = Instant::now();
+    let _target = line.start_broker(&[STEADY, BROKER].concat())?;
     thread::sleep(HISTORY.saturating_sub(began.elapsed()));
     println!("a migration of {topic}");
     let Outcome { estimated, warning, seconds } =
@@ -147,7 +151,8 @@ impl Outcome {
         let warning =
             plan.pointer("/notes/0").and_then(Value::as_str).filter(|note| note.contains("catch up"));
         warning.iter().for_each(|warning| println!("{warning}"));
-        let (began, mut left) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut left = Vec::new();
         let seconds = loop {
             let status = migration.next_before(began + PATIENCE)?.context("no offer")?;
             let text = |field| status.get(field).and_then(Value::as_str).unwrap_or_default();
@@ -175,8 +180,9 @@ impl Outcome {
 fn many_partitions(bench: &Comparison) -> anyhow::Result<Value> {
     let filled = bench.fill(Topic { partitions: bench.scaled(MANY.partitions), ..MANY })?;
     let (_, Cost { seconds, peak_kib, .. }) = copy(bench, &filled, Distant::Neither, MANY.name)?;
-    let (partitions, source_mb, peak_mib) =
-        (filled.topic.partitions, megabytes(filled.bytes), peak_kib / 1_024);
+    let partitions = filled.topic.partitions;
+    let source_mb = megabytes(filled.bytes);
+    let peak_mib = peak_kib / 1_024;
     println!(
         "{partitions} partitions with {source_mb:.0} MB: {seconds:.1} s, at most {peak_mib} MiB of memory"
     );
@@ -225,7 +231,8 @@ impl Gaps {
     fn seconds(&self, user: User, (topic, partitions): (&str, i32), end: i64) -> anyhow::Result<f64> {
         let mut mirror =
             self.target.mirror(user, &self.source.bootstrap(), &format!("--once --topics {topic}"))?;
-        let (target, copy) = (bench::client(&self.target.kafka)?, user.copy_of(topic));
+        let target = bench::client(&self.target.kafka)?;
+        let copy = user.copy_of(topic);
         let end_of = |index| target.latest((&copy, index)).map_or(0, |(end, _)| end);
         thread::scope(|scope| {
             let running = scope.spawn(|| measure(&mut mirror));

@@ -111,7 +111,8 @@ fn with_tls(kafka: &Kafka, options: &[&str]) -> anyhow::Result<Gateway> {
 
 fn main() -> anyhow::Result<()> {
     bench::optimize_java("1g")?;
-    let (rounds, percent) = (setting("VERBATIM_BENCH_ROUNDS", 3)?, setting("VERBATIM_BENCH_PERCENT", 100)?);
+    let rounds = setting("VERBATIM_BENCH_ROUNDS", 3)?;
+    let percent = setting("VERBATIM_BENCH_PERCENT", 100)?;
     ensure!(rounds > 0 && percent > 0, "VERBATIM_BENCH_ROUNDS and VERBATIM_BENCH_PERCENT must be at least 1");
     let Some(kafka) = Kafka::start_with(1, &[STEADY, BROKER].concat())? else { return Ok(()) };
     fs::create_dir_all(certificates())?;
@@ -120,7 +121,9 @@ fn main() -> anyhow::Result<()> {
     let switching = is_selected("switch").then(|| around_switch(rounds, percent)).transpose()?;
     let idle =
         |has_tls| is_selected("idle").then(|| idle(&kafka, CONNECTIONS * percent / 100, has_tls)).transpose();
-    let (idle, idle_tls) = (idle(false)?, idle(true)?);
+    let [idle, idle_tls] = [false, true].map(idle);
+    let idle = idle?;
+    let idle_tls = idle_tls?;
     let folder = workspace().join("target/bench");
     fs::create_dir_all(&folder)?;
     Ok(fs::write(
@@ -133,7 +136,8 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
-    let (broker, mut gateway) = (bench::client(kafka)?, Gateway::start(&kafka.bootstrap(), &[])?);
+    let broker = bench::client(kafka)?;
+    let mut gateway = Gateway::start(&kafka.bootstrap(), &[])?;
     let route = |name, address, proxy| Route { name, address, proxy, rounds: Vec::new() };
     let mut routes = vec![route("direct", kafka.bootstrap().parse()?, None)];
     let own = ["gateway", "json-schema", "avro-id", "avro", "avro-mask"]
@@ -180,7 +184,8 @@ fn compare(kafka: &Kafka, rounds: u64, percent: u64) -> anyhow::Result<Vec<Route
 }
 
 fn around_switch(rounds: u64, percent: u64) -> anyhow::Result<Vec<Route>> {
-    let (site, mut all) = (Plain::start(1, [Duration::ZERO; 2])?.context("Kafka is missing")?, Vec::new());
+    let site = Plain::start(1, [Duration::ZERO; 2])?.context("Kafka is missing")?;
+    let mut all = Vec::new();
     for name in ["with-target", "between-waves", "switched"] {
         if name != "with-target" {
             bench::create_topic(&bench::client(site.active())?, name, PARTITIONS)?;
@@ -298,7 +303,8 @@ impl Clients {
     fn measure(&mut self, route: &Route) -> anyhow::Result<Round> {
         // Latency comes first, while the disk has nothing to write.
         let (p50_ms, p99_ms) = self.ask("latency", route, 8)?;
-        let (produce, consume) = (self.transfer("produce", route, 5)?, self.transfer("consume", route, 3)?);
+        let produce = self.transfer("produce", route, 5)?;
+        let consume = self.transfer("consume", route, 3)?;
         let rule = RULES.into_iter().find(|(name, _)| *name == route.name && is_selected("native"));
         let native_seconds_per_gb = rule.map(|rule| self.native(rule)).transpose()?;
         Ok(Round { produce, consume, p50_ms, p99_ms, native_seconds_per_gb })
@@ -306,7 +312,8 @@ impl Clients {
 
     /// Runs the function that the module is built from on one of the same values.
     fn native(&mut self, (rule, schema): (&str, &str)) -> anyhow::Result<f64> {
-        let (schema, value) = (file_with(schema)?, NamedTempFile::new()?);
+        let schema = file_with(schema)?;
+        let value = NamedTempFile::new()?;
         self.exchange(&format!("sample {} {rule} 0", value.path().display()))?;
         let mut cargo = Command::new("cargo");
         cargo.args(NATIVE.split(' ')).arg(rule).args([schema.path(), value.path()]).current_dir(workspace());
@@ -315,7 +322,8 @@ impl Clients {
     }
 
     fn exchange(&mut self, command: &str) -> anyhow::Result<String> {
-        let (java, mut line) = (&mut self.java.0, String::new());
+        let java = &mut self.java.0;
+        let mut line = String::new();
         writeln!(java.stdin.as_mut().context("no input")?, "{command}")?;
         BufReader::new(java.stdout.as_mut().context("no output")?).read_line(&mut line)?;
         Ok(line)
@@ -375,11 +383,13 @@ fn idle(kafka: &Kafka, wanted: u64, has_tls: bool) -> anyhow::Result<Value> {
     }
     bench::delete_topic(&bench::client(kafka)?, "__verbatim_gateway")?;
     thread::sleep(Duration::from_secs(2));
-    let (options, runtime) = (["--connections-max", &count.to_string()], tokio::runtime::Runtime::new()?);
+    let options = ["--connections-max", &count.to_string()];
+    let runtime = tokio::runtime::Runtime::new()?;
     let mut gateway =
         if has_tls { with_tls(kafka, &options) } else { Gateway::start(&kafka.bootstrap(), &options) }?;
     let security = if has_tls { trusting(&certificates())? } else { Security::default() };
-    let (address, before_kib) = (gateway.broker(1)?, gateway.status_kib("VmRSS")?);
+    let address = gateway.broker(1)?;
+    let before_kib = gateway.status_kib("VmRSS")?;
     let held = (0..count)
         .map(|_| runtime.block_on(connect(address, &security)))
         .collect::<anyhow::Result<Vec<_>>>()?;
@@ -387,7 +397,8 @@ fn idle(kafka: &Kafka, wanted: u64, has_tls: bool) -> anyhow::Result<Value> {
     let held_kib = gateway.status_kib("VmRSS")?;
     let open = fs::read_dir(format!("/proc/{}/fd", gateway.process()))?.count();
     ensure!(open > 2 * held.len(), "the gateway has only {open} open files");
-    let (mib, each) = (held_kib / 1_024, held_kib.saturating_sub(before_kib) * 1_024 / count);
+    let mib = held_kib / 1_024;
+    let each = held_kib.saturating_sub(before_kib) * 1_024 / count;
     println!(
         "\n{count} idle connections, TLS: {has_tls}: {mib} MiB, {} MiB without them, {each} bytes each",
         before_kib / 1_024

@@ -30,7 +30,9 @@ fn main() -> anyhow::Result<()> {
     let groups = usize::try_from(setting("VERBATIM_BENCH_GROUPS", 10_000)?)?;
     let rtt = Duration::from_millis(setting("VERBATIM_BENCH_RTT_MS", 40)?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let (line, near, behind) = (Line::bind(rtt)?, free_address()?, free_address()?);
+    let line = Line::bind(rtt)?;
+    let near = free_address()?;
+    let behind = free_address()?;
     let far = line.address();
     line.forward_to(behind);
     let listeners = [

@@ -40,7 +40,8 @@ fn main() -> anyhow::Result<()> {
     let parts = std::env::var("VERBATIM_PARTS").ok();
     let is_selected = |name| parts.as_ref().is_none_or(|parts| parts.split(',').any(|part| part == name));
     for (name, number, size) in DIMENSIONS.into_iter().filter(|(name, ..)| is_selected(*name)) {
-        let (small, large) = (figures(size(number))?, figures(size(number * 10))?);
+        let small = figures(size(number))?;
+        let large = figures(size(number * 10))?;
         println!("\n{name:<32} {number:>9} {:>9} {:>7}", number * 10, "ratio");
         for ((name, small), (_, large)) in small.into_iter().zip(large) {
             println!("{name:<32} {small:>9.2} {large:>9.2} {:>7.1}", large / small);
@@ -54,7 +55,8 @@ fn figures(size: Size) -> anyhow::Result<[(&'static str, f64); 8]> {
         Home::new()?.arguments(&["--flush", "never"]),
         Home::new()?.arguments(&["--group-offsets-bytes-max", "256MiB"]),
     );
-    let (source, target) = (homes.0.start()?, homes.1.start()?);
+    let source = homes.0.start()?;
+    let target = homes.1.start()?;
     fill(&source, size)?;
     rustix::fs::sync();
     let run = |command: &[&str]| {
@@ -65,9 +67,11 @@ fn figures(size: Size) -> anyhow::Result<[(&'static str, f64); 8]> {
     let before = cpu_seconds(target.process())?;
     let mirrored = run(&["mirror", "--once"]).beside("the target", || target.log())?;
     let stored = cpu_seconds(target.process())? - before;
-    let (verified, host_kib) = (run(&["verify"])?, target.status_kib("VmHWM")?);
+    let verified = run(&["verify"])?;
+    let host_kib = target.status_kib("VmHWM")?;
     target.kill()?;
-    let (began, target) = (Instant::now(), homes.1.start()?);
+    let began = Instant::now();
+    let target = homes.1.start()?;
     let last = (TOPIC, i32::try_from(size.partitions)? - 1);
     wait_for("response", Duration::from_secs(300), || {
         Ok(Client::connect(target.address()).and_then(|client| client.latest(last)).ok())

@@ -43,9 +43,10 @@ fn main() -> anyhow::Result<()> {
     bench::optimize_java("1g")?;
     let settings = ["log.retention.ms=-1", "default.replication.factor=3", "broker.session.timeout.ms=60000"];
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
-    let (old, home) =
-        (Home::new()?, Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", "100"]));
-    let (source, host) = (old.start()?, home.start()?);
+    let old = Home::new()?;
+    let home = Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", "100"]);
+    let source = old.start()?;
+    let host = home.start()?;
     let brokers = kafka.addresses().into_iter().map(Client::connect).collect::<anyhow::Result<Vec<_>>>()?;
     fill(&Client::connect(source.address())?)?;
 
@@ -70,8 +71,8 @@ fn main() -> anyhow::Result<()> {
     let (total, writable) = thread::scope(|scope| {
         let command =
             || host.verbatim(&["promote", "copy-.*", "--force"], b"")?.success().map(|_| began.elapsed());
-        let (promotion, writable) =
-            (scope.spawn(command), until_writable(&brokers, "copy-", |_, _| true, began));
+        let promotion = scope.spawn(command);
+        let writable = until_writable(&brokers, "copy-", |_, _| true, began);
         anyhow::Ok((promotion.join().ok().context("the promotion has panicked")??, writable?))
     })?;
     sleep(IDLE);
@@ -111,7 +112,8 @@ fn fill(source: &Client) -> anyhow::Result<()> {
 
 /// Observes a new mirror until it is idle. Returns the time after which all copies had their records and replicas.
 fn observe(kafka: &Kafka, host: &Host, brokers: &[Client], began: Instant) -> anyhow::Result<Duration> {
-    let (client, mut complete) = (Client::connect(host.address())?, BTreeSet::new());
+    let client = Client::connect(host.address())?;
+    let mut complete = BTreeSet::new();
     wait_for_all(brokers, |partition| partition.isr_nodes.len() == 4)?;
     while complete.len() < ALL {
         ensure!(began.elapsed() < PATIENCE, "only {} partitions are copied", complete.len());
@@ -131,7 +133,8 @@ fn observe(kafka: &Kafka, host: &Host, brokers: &[Client], began: Instant) -> an
     sleep(IDLE);
     let [host_after, broker_after] = processes.map(cpu_seconds);
     let percent = |seconds: f64| seconds * 100.0 / IDLE.as_secs_f64();
-    let (own, stock) = (percent(host_after? - host_before?), percent(broker_after? - broker_before?));
+    let own = percent(host_after? - host_before?);
+    let stock = percent(broker_after? - broker_before?);
     println!(
         "idle host with a mirror: {own:.1} % of a core; stock broker: {stock:.1} %; ratio {:.1}",
         own / stock
@@ -169,7 +172,8 @@ fn until_writable(
     is_due: impl Fn(&(String, i32), i32) -> bool,
     began: Instant,
 ) -> anyhow::Result<Duration> {
-    let (record, mut written) = (batch(0, -1, &["an ordinary value"])?, BTreeSet::new());
+    let record = batch(0, -1, &["an ordinary value"])?;
+    let mut written = BTreeSet::new();
     while written.len() < ALL {
         ensure!(began.elapsed() < PATIENCE, "only {} partitions accept writes", written.len());
         sleep(PAUSE);
@@ -191,7 +195,8 @@ fn until_writable(
 
 /// Lets the second replica of each promoted partition lead it.
 fn elect_others(brokers: &[Client]) -> anyhow::Result<Duration> {
-    let (before, broker) = (partitions(brokers, "copy-")?, brokers.first().context("no broker")?);
+    let before = partitions(brokers, "copy-")?;
+    let broker = brokers.first().context("no broker")?;
     let rotated = |((topic, index), one): (&(String, i32), &MetadataResponsePartition)| {
         let mut replicas = one.replica_nodes.clone();
         replicas.sort_by_key(|node| *node == one.leader_id);

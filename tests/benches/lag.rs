@@ -85,7 +85,8 @@ fn observe(source: &Kafka, host: SocketAddr, topic: &Topic) -> anyhow::Result<(A
 
 fn arrivals(address: SocketAddr, topic: &Topic) -> anyhow::Result<Arrivals> {
     let mut consumer = FetchLoop::connect(address, topic.name, topic.partitions)?;
-    let (began, mut arrivals) = (Instant::now(), Arrivals::with_capacity(100_000));
+    let began = Instant::now();
+    let mut arrivals = Arrivals::with_capacity(100_000);
     while consumer.records() < i64::from(topic.records) {
         ensure!(began.elapsed() < PATIENCE, "only {} records have arrived", consumer.records());
         consumer.fetch(|partition, batches| {

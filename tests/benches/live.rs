@@ -24,9 +24,11 @@ const ROLES: [(Family, &str); 3] = [
 const CALM: Duration = Duration::from_secs(6);
 
 fn main() -> anyhow::Result<()> {
-    let (trips, brokers) = (setting("VERBATIM_BENCH_ROUNDS", 3)?, setting("VERBATIM_BENCH_BROKERS", 1)?);
+    let trips = setting("VERBATIM_BENCH_ROUNDS", 3)?;
+    let brokers = setting("VERBATIM_BENCH_BROKERS", 1)?;
     Site::start(brokers.try_into()?, &[], &[])?.context("a tool is missing")?.run(|site| {
-        let (mut fleet, mut pauses) = (Fleet::start(site, PACE, &ROLES)?, BTreeMap::<_, Vec<_>>::new());
+        let mut fleet = Fleet::start(site, PACE, &ROLES)?;
+        let mut pauses = BTreeMap::<_, Vec<_>>::new();
         sleep(CALM);
         for switches in 0..=2 * trips {
             let began = Instant::now();
@@ -44,7 +46,8 @@ fn main() -> anyhow::Result<()> {
         }
         println!("| role | client | without a switch | median pause | longest |\n|---|---|---|---|---|");
         for ((_, role, family), mut pauses) in pauses {
-            let (calm, longest) = (pauses.remove(0), pauses.iter().copied().fold(0.0, f64::max));
+            let calm = pauses.remove(0);
+            let longest = pauses.iter().copied().fold(0.0, f64::max);
             println!(
                 "| {role} | {family:?} | {calm:.1} s | {:.1} s | {longest:.1} s |",
                 bench::median(pauses)

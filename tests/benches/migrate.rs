@@ -27,7 +27,8 @@ fn main() -> anyhow::Result<()> {
     for mode in [Mode::Direct, Mode::Exact] {
         let mut first = None;
         for records in SIZES {
-            let (mut pauses, mut bytes) = (Vec::new(), 0);
+            let mut pauses = Vec::new();
+            let mut bytes = 0;
             for round in 0..rounds {
                 let name = format!("limited-{mode:?}-{records}-{round}").leak();
                 bytes = Topic { name, partitions: 100, records, ..Topic::UNCOMPRESSED }
@@ -37,8 +38,10 @@ fn main() -> anyhow::Result<()> {
                     cluster.run(&format!("delete {name}"))?;
                 }
             }
-            let (longest, median) = (pauses.iter().copied().fold(0.0, f64::max), bench::median(pauses));
-            let (ratio, size) = (median / *first.get_or_insert(median), bench::megabytes(bytes));
+            let longest = pauses.iter().copied().fold(0.0, f64::max);
+            let median = bench::median(pauses);
+            let ratio = median / *first.get_or_insert(median);
+            let size = bench::megabytes(bytes);
             println!("| {mode:?} | {size:.0} MB | {median:.2} s | {longest:.2} s | {ratio:.2} |");
         }
     }

@@ -65,7 +65,8 @@ fn compare(source: &Secured, topic: &Topic) -> anyhow::Result<()> {
             });
         }
     }
-    let (Topic { name, records, record_bytes, partitions, .. }, megabytes) = (topic, megabytes(bytes));
+    let Topic { name, records, record_bytes, partitions, .. } = topic;
+    let megabytes = megabytes(bytes);
     println!(
         "\n{name}: {records} records of {record_bytes} bytes in {partitions} partitions, {megabytes:.0} MB"
     );

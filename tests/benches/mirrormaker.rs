@@ -55,7 +55,8 @@ fn compare(bench: &Comparison, home: &Home, topics: Vec<Topic>) -> anyhow::Resul
     let source = *bench.source.addresses().first().context("no broker")?;
     let mut cases = Vec::new();
     for topic in topics {
-        let (filled, mut rates) = (&bench.fill(topic)?, Vec::new());
+        let filled = &bench.fill(topic)?;
+        let mut rates = Vec::new();
         let case = bench.compare(filled, Distant::Neither, |name| {
             let discarded =
                 FetchLoop::connect(source, topic.name, topic.partitions)?.discard(filled.topic.records)?;
@@ -72,7 +73,8 @@ fn compare(bench: &Comparison, home: &Home, topics: Vec<Topic>) -> anyhow::Resul
 
 /// Copies a topic with Verbatim. Returns the cost and the size of the copy.
 fn copy(bench: &Comparison, host: &Host, filled: &Filled, name: &str) -> anyhow::Result<(Run, u64)> {
-    let (topic, leader) = (filled.topic, Client::connect(host.address())?);
+    let topic = filled.topic;
+    let leader = Client::connect(host.address())?;
     host.create_topic(name, topic.partitions, &[EXACT])?;
     wait_until_in_sync(&leader, name, 2)?;
     let (run, _) = bench.verbatim(

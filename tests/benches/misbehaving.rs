@@ -77,7 +77,8 @@ async fn measure(
     let is_cheap = |one: &Behaviour| fails(*one) && !BURNING.contains(one) && !COSTLY.contains(one);
     let failing: Vec<_> = Behaviour::ALL.into_iter().filter(is_cheap).collect();
     let flood = Hostile::new(places, &failing, false, calls);
-    let (mut flooded, mut burnt) = (Ok(()), Ok(()));
+    let mut flooded = Ok(());
+    let mut burnt = Ok(());
     let flooding = neighbours.beside(async { flooded = flood.send(host, FLOODING_CLIENTS).await }).await?;
     flooded?;
     let second = neighbours.beside(quiet()).await?;
@@ -213,7 +214,9 @@ impl Hostile {
     async fn send(&self, host: &Host, clients: usize) -> anyhow::Result<()> {
         let mut running = JoinSet::new();
         for client in 0..clients {
-            let (sent, calls, address) = (Arc::clone(&self.sent), self.calls, host.address());
+            let sent = Arc::clone(&self.sent);
+            let calls = self.calls;
+            let address = host.address();
             let parts = if self.one_at_a_time {
                 self.parts.iter().cycle().skip(client).take(1).cloned().collect()
             } else {

@@ -19,7 +19,8 @@ fn main() -> anyhow::Result<()> {
     bench::optimize_java("1g")?;
     let Some(kafka) = Kafka::start_with(1, &[STEADY, BROKER].concat())? else { return Ok(()) };
     let homes = (Home::new()?, Home::new()?.arguments(&["--flush", "never"]));
-    let (always, never) = (homes.0.start()?, homes.1.start()?);
+    let always = homes.0.start()?;
+    let never = homes.1.start()?;
     let servers = [
         ("Apache Kafka", *kafka.addresses().first().context("no broker")?, kafka.process(1)?, kafka.data()),
         ("host, --flush always", always.address(), always.process(), always.data()),

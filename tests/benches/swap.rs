@@ -90,7 +90,8 @@ impl Swapper<'_> {
         bytes.extend(number.to_be_bytes());
         let file = self.folder.join("candidate.wasm");
         std::fs::write(&file, bytes)?;
-        let (file, data) = (file.to_str().context("not UTF-8")?, self.home.data());
+        let file = file.to_str().context("not UTF-8")?;
+        let data = self.home.data();
         let place = ["module", "swap", NAME, file, "--data", data.to_str().context("not UTF-8")?];
         self.host.verbatim(&[&place, more].concat(), b"")?.success()
     }

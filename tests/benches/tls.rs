@@ -64,7 +64,8 @@ fn main() -> anyhow::Result<()> {
     let home =
         |flush| anyhow::Ok(Home::new()?.arguments(&["--listener-config", &file("host"), "--flush", flush]));
     let homes = (home("never")?, home("always")?);
-    let (never, always) = (homes.0.start()?, homes.1.start()?);
+    let never = homes.0.start()?;
+    let always = homes.1.start()?;
     let servers = [
         Server { name: "Apache Kafka", address: kafka.listener(1, "SSL")?, process: kafka.process(1)? },
         Server { name: "host, --flush never", address: never.address(), process: never.process() },
@@ -128,7 +129,8 @@ impl Server {
         (batches, bytes): (u32, u32),
         transfer: &(impl Fn(&Client, i32, u32) -> anyhow::Result<()> + Sync),
     ) -> anyhow::Result<Transfer> {
-        let (began, before) = (Instant::now(), cpu_seconds(self.process)?);
+        let began = Instant::now();
+        let before = cpu_seconds(self.process)?;
         thread::scope(|scope| {
             let start = |(client, index)| {
                 scope.spawn(move || (0..batches).try_for_each(|number| transfer(client, index, number)))

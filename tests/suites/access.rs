@@ -55,7 +55,8 @@ fn every_api_needs_the_same_permissions_as_in_kafka() -> anyhow::Result<()> {
 fn difference(kafka: &Side, host: &Side, ask: Ask) -> anyhow::Result<Option<String>> {
     let started = Instant::now();
     loop {
-        let (theirs, ours) = (ask(&kafka.client).context("Kafka")?, ask(&host.client).context("the host")?);
+        let theirs = ask(&kafka.client).context("Kafka")?;
+        let ours = ask(&host.client).context("the host")?;
         if theirs == ours {
             return Ok(None);
         }

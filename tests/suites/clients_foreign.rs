@@ -123,7 +123,9 @@ struct Broker {
 
 impl Broker {
     fn start() -> anyhow::Result<Self> {
-        let (sasl, tls, certificates) = (free_address()?, free_address()?, listener_files()?);
+        let sasl = free_address()?;
+        let tls = free_address()?;
+        let certificates = listener_files()?;
         let file = |name: &str| certificates.path().join(name).display().to_string();
         let home = Home::new()?
             .arguments(&["--group-session-ms-min=1000", "--group-initial-rebalance-delay-ms=0"])
@@ -176,7 +178,8 @@ pub(super) fn listener_files() -> anyhow::Result<TempDir> {
 
 /// Adds the user for both SCRAM mechanisms. Kafka's own tool would make these suites depend on Java.
 pub(super) fn add_scram_user(broker: SocketAddr) -> anyhow::Result<()> {
-    let (salt, iterations) = (b"salt of the tests", NonZeroU32::new(4_096).context("no iterations")?);
+    let salt = b"salt of the tests";
+    let iterations = NonZeroU32::new(4_096).context("no iterations")?;
     let client = Client::connect(broker)?;
     for (mechanism, algorithm, len) in
         [(1, pbkdf2::PBKDF2_HMAC_SHA256, 32), (2, pbkdf2::PBKDF2_HMAC_SHA512, 64)]

@@ -40,7 +40,8 @@ fn kafka_transactions_aborts_a_transaction_on_a_normal_topic_and_not_on_a_copy()
     let host = home.start()?;
     host.create_topic("normal", 1, &["produce.module=checksum"])?;
     host.create_topic("copy", 1, &[EXACT])?;
-    let (client, open) = (Client::connect(host.address())?, transactional(0, 0, 7)?);
+    let client = Client::connect(host.address())?;
+    let open = transactional(0, 0, 7)?;
     for (topic, order) in [("normal", None), ("copy", Some(&order((0, -1), (0, 1), 0)))] {
         let response = client.produce((topic, 0), order, &open)?;
         ensure!(response.error_code == 0, "{response:?}");

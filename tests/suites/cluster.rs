@@ -237,7 +237,8 @@ impl Trial {
     /// Waits until all stock brokers are in sync and have the same data and leader epochs as the captured broker.
     fn copies_are_identical(&self) -> anyhow::Result<()> {
         self.captures.iter().try_for_each(|capture| {
-            let (topic, index) = (capture.partition.topic, u32::try_from(capture.partition.index)?);
+            let topic = capture.partition.topic;
+            let index = u32::try_from(capture.partition.index)?;
             let start = capture.responses.earliest.offset;
             let log = segments::from_offset(&capture.log, start)?;
             let expected = with_data(log, &capture.epochs)?;

@@ -81,7 +81,8 @@ fn only_topics_with_the_property_are_compacted_also_after_a_promotion() -> anyho
     let host = home.start()?;
     let client = Client::connect(host.address())?;
     let log = [batch(0, 1, &["a", "b"])?, batch(2, 1, &["c", "d"])?].concat();
-    let (policy, lag) = ("cleanup.policy=compact", "max.compaction.lag.ms=1");
+    let policy = "cleanup.policy=compact";
+    let lag = "max.compaction.lag.ms=1";
     let write = |host: &Host, topic: &str, properties: &[&str]| {
         host.create_topic(topic, 1, &[&[EXACT, lag], properties].concat())?;
         ensure!(client.produce((topic, 0), Some(&order((0, -1), (0, 4), 1)), &log)?.error_code == 0);

@@ -62,7 +62,9 @@ fn kill_9_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
 fn write_until_killed(host: Host, random: &mut Random, known: &mut Known) -> anyhow::Result<()> {
     // The kill may come before a thread has run.
     let [plain, copy, topics] = [(); 3].map(|()| Client::connect(host.address()));
-    let (plain, copy, topics) = (plain?, copy?, topics?);
+    let plain = plain?;
+    let copy = copy?;
+    let topics = topics?;
     let round = random.number();
     let copied = known.copy_batches;
     let (writing, begun) = mpsc::channel();

@@ -115,7 +115,8 @@ fn together(mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
 
 /// Waits until all replicas of the target are in sync, so that it survives the next fault.
 fn wait_until_in_sync(target: &Target) -> anyhow::Result<()> {
-    let (client, request) = (bench::client(&target.kafka)?, MetadataRequest::default().with_topics(None));
+    let client = bench::client(&target.kafka)?;
+    let request = MetadataRequest::default().with_topics(None);
     wait_for("replicas in sync", PATIENCE, || {
         thread::sleep(Duration::from_millis(200));
         let topics = client.call(&request)?.topics;

@@ -20,8 +20,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(60);
 
 #[test]
 fn distant_copies_share_round_trips_and_stay_right() -> anyhow::Result<()> {
-    let (line, settings) =
-        (Line::bind(ROUND_TRIP)?, [STEADY, &["group.initial.rebalance.delay.ms=0"]].concat());
+    let line = Line::bind(ROUND_TRIP)?;
+    let settings = [STEADY, &["group.initial.rebalance.delay.ms=0"]].concat();
     let (Some(_), Some(source), Some(target)) =
         (tools::python("history.py")?, Kafka::start()?, line.start_broker(&settings)?)
     else {
@@ -60,8 +60,8 @@ impl Scene {
     }
 
     fn the_plan_warns_while_the_source_grows_too_fast(&self) -> anyhow::Result<()> {
-        let (client, python) =
-            (bench::client(&self.source)?, tools::python("history.py")?.context("no Python")?);
+        let client = bench::client(&self.source)?;
+        let python = tools::python("history.py")?.context("no Python")?;
         bench::create_topic(&client, "growing", 1)?;
         let script = python.script().context("no script")?;
         // Several producers outrun the copy even on a slow machine. The lines of the script serve as values.

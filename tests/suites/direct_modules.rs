@@ -43,7 +43,8 @@ fn mirror(source: &str, target: &Kafka, topics: &str) -> String {
 /// Reads the first partition of a topic up to this offset.
 fn read(cluster: Cluster, config: ReaderConfig, topic: &str, last: i64) -> anyhow::Result<Vec<Record>> {
     tokio::runtime::Runtime::new()?.block_on(async {
-        let (mut reader, mut records) = (Reader::new(cluster, config), Vec::<Record>::new());
+        let mut reader = Reader::new(cluster, config);
+        let mut records = Vec::<Record>::new();
         reader.assign(&Partition { topic: topic.to_owned(), index: 0 }, Seek::Beginning);
         while records.last().is_none_or(|record| record.offset < last) {
             records.push(tokio::time::timeout(PATIENCE, reader.next()).await??);
@@ -109,7 +110,9 @@ impl Sides {
 #[test]
 fn redact_masks_and_drops_records_and_keeps_the_offsets() -> anyhow::Result<()> {
     let Some(sides) = Sides::new("direct-redacted")? else { return Ok(()) };
-    let (plain, secret, internal) = (r#"{"id":1}"#, r#"{"card":"4111"}"#, r#"{"internal":true}"#);
+    let plain = r#"{"id":1}"#;
+    let secret = r#"{"card":"4111"}"#;
+    let internal = r#"{"internal":true}"#;
     for values in [&[internal, plain, internal, secret][..], &[internal], &[plain]] {
         sides.write(values)?;
     }
@@ -145,8 +148,10 @@ fn redact_masks_and_drops_records_and_keeps_the_offsets() -> anyhow::Result<()> 
 #[test]
 fn a_module_is_swapped_while_the_mirror_runs() -> anyhow::Result<()> {
     let Some(sides) = Sides::new("direct-swapped")? else { return Ok(()) };
-    let (folder, metrics) = (tempfile::tempdir()?, free_address()?);
-    let (data, file) = (folder.path().join("data"), folder.path().join("next.wasm"));
+    let folder = tempfile::tempdir()?;
+    let metrics = free_address()?;
+    let data = folder.path().join("data");
+    let file = folder.path().join("next.wasm");
     // A custom section changes the digest.
     fs::write(&file, [verbatim_artifact::redact()?, &[0, 2, 1, b'n']].concat())?;
     let module = |arguments: &str| output(&format!("module {arguments} --data {}", data.display()));

@@ -30,8 +30,10 @@ fn both_fail(host: &Host, command: &str, code: i32, reason: &str) -> anyhow::Res
 #[test]
 fn no_record_is_written_or_deleted() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--authorizer", "--allow-everyone-if-no-acl-found"]);
-    let (host, file) = (home.start()?, home.data().with_file_name("stranded.jsonl"));
-    let (client, replay) = (Client::connect(host.address())?, format!("replay {}", file.display()));
+    let host = home.start()?;
+    let file = home.data().with_file_name("stranded.jsonl");
+    let client = Client::connect(host.address())?;
+    let replay = format!("replay {}", file.display());
     fs::write(&file, [RECORD; 3].join("\n"))?;
     both_fail(&host, &replay, 1, "there is no partition orders-0")?;
     host.create_topic("orders", 1, &[])?;
@@ -62,7 +64,9 @@ fn no_record_is_written_or_deleted() -> anyhow::Result<()> {
 }
 
 fn only_describe(resource: i8, name: &'static str) -> AclCreation {
-    let (literal, describe, allow) = (3, 8, 3);
+    let literal = 3;
+    let describe = 8;
+    let allow = 3;
     AclCreation::default()
         .with_resource_type(resource)
         .with_resource_name(name.into())
@@ -111,8 +115,11 @@ fn a_gateway_only_logs_in() -> anyhow::Result<()> {
 
 #[test]
 fn both_spellings_of_an_option_work() -> anyhow::Result<()> {
-    let (home, other) = (Home::new()?, Home::new()?);
-    let (host, source, file) = (home.start()?, other.start()?, home.data().with_file_name("records"));
+    let home = Home::new()?;
+    let other = Home::new()?;
+    let host = home.start()?;
+    let source = other.start()?;
+    let file = home.data().with_file_name("records");
     fs::write(&file, RECORD)?;
     for one in [&host, &source] {
         one.create_topic("orders", 1, &[])?;

@@ -35,7 +35,8 @@ fn a_gateway_delivers_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
         wait_for("leader", PATIENCE, || Ok(cluster.latest((topic, 0)).ok()))?;
     }
     let mut gateway = Gateway::start(&kafka.bootstrap(), &[])?;
-    let (deployed, client) = (gateway.module(&DEPLOY)?, Client::connect(gateway.broker(1)?)?);
+    let deployed = gateway.module(&DEPLOY)?;
+    let client = Client::connect(gateway.broker(1)?)?;
     ensure!(deployed.status.success() && deployed.stderr.contains("max.message.bytes"), "{deployed}");
     let checked = a_backlog_is_stored(&kcat, &gateway.bootstrap(), &client).and_then(|()| {
         is_explained(&client, "tight", 1)?;
@@ -57,7 +58,8 @@ fn a_gateway_delivers_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
 #[test]
 fn a_host_stores_or_explains_each_enlarged_batch() -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
-    let (home, rewrite) = (Home::new()?, ("produce.at.offset.rewrite", "allow"));
+    let home = Home::new()?;
+    let rewrite = ("produce.at.offset.rewrite", "allow");
     let host = home.start()?;
     let client = Client::connect(host.address())?;
     client.create_topic("people", 1, &[rewrite])?;

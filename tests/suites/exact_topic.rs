@@ -248,7 +248,8 @@ fn verbatim_produce_writes_lines_at_increasing_offsets() -> anyhow::Result<()> {
 fn write_far_apart(host: &Host, topic: &str) -> anyhow::Result<Vec<u8>> {
     host.create_topic(topic, 1, &[EXACT])?;
     let client = Client::connect(host.address())?;
-    let (near, far) = (batch(100, 5, &["a", "b"])?, batch(FAR, 7, &["c", "d"])?);
+    let near = batch(100, 5, &["a", "b"])?;
+    let far = batch(FAR, 7, &["c", "d"])?;
     let response = client.produce((topic, 0), Some(&order((0, -1), (100, 102), 5)), &near)?;
     accepted(&response, (102, 5))?;
     let response = client.produce((topic, 0), Some(&order((102, 5), (100, FAR_END), 7)), &far)?;
@@ -275,7 +276,8 @@ fn check_reader(read: &tools::Tool) -> anyhow::Result<()> {
     write_far_apart(&host, "far")?;
     let records = read.json_lines(&[&host.bootstrap(), "far", "0", "100", "4"])?;
     let record = |offset: i64, epoch: i32, i: i64, value: &str| -> Value {
-        let (key, value) = (hex(&format!("k{i}")), hex(value));
+        let key = hex(&format!("k{i}"));
+        let value = hex(value);
         json!({"offset": offset, "leaderEpoch": epoch, "timestamp": TIMESTAMP_MS + i, "key": key, "value": value})
     };
     let expected =

@@ -35,7 +35,8 @@ fn the_exact_producer_continues_after_kills_of_the_host() -> anyhow::Result<()> 
     let acknowledged = Arc::new(AtomicI64::new(0));
     let mut writers = Vec::new();
     for partition in 0..PARTITIONS {
-        let (producer, acknowledged) = (producer.clone(), Arc::clone(&acknowledged));
+        let producer = producer.clone();
+        let acknowledged = Arc::clone(&acknowledged);
         writers.push(runtime.spawn(copy(producer, partition, writes, acknowledged)));
     }
     for kill in 1..=kills {
@@ -109,7 +110,8 @@ fn epoch_before(i: i64) -> anyhow::Result<i32> {
 }
 
 fn write(partition: i32, i: i64) -> anyhow::Result<Write> {
-    let (from, before) = (end_before(i), epoch_before(i)?);
+    let from = end_before(i);
+    let before = epoch_before(i)?;
     let after = epoch_before(i + 1)?;
     // An odd epoch begins with the first batch; the following even epoch is declared in the gap.
     let first = if after > before { after - 1 } else { after };
@@ -332,6 +334,7 @@ fn example() -> PathBuf {
 /// Runs the example. Returns `None` if Python is missing.
 fn python_writer(bootstrap: &str, topic: &str, file: &TempFile) -> anyhow::Result<Option<Output>> {
     let Some(python) = tools::find("python3")? else { return Ok(None) };
-    let (script, file) = (example().display().to_string(), file.path.display().to_string());
+    let script = example().display().to_string();
+    let file = file.path.display().to_string();
     Ok(Some(python.output(&[&script, bootstrap, topic, "0", &file], b"")?))
 }

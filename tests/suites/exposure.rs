@@ -107,7 +107,8 @@ fn a_mirror_serves_metrics_only_to_clients_with_a_certificate() -> anyhow::Resul
     let options = format!("--metrics-listen {} --metrics-config tls", free_address()?);
     let health = |more: &str| run(&mut command(folder, &format!("health {options} {more}"))?, b"");
     let homes = (Home::new()?, Home::new()?);
-    let (source, target) = (homes.0.start()?, homes.1.start()?);
+    let source = homes.0.start()?;
+    let target = homes.1.start()?;
     let line =
         format!("mirror --source {} --target {} --topics a {options}", source.address(), target.address());
     let mut mirror = command(folder, &line)?.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;

@@ -146,7 +146,9 @@ impl Returned {
     /// Describes the response without the bytes.
     fn brief(&self) -> String {
         let positions = (self.start, self.stable_offset, self.high_watermark);
-        let (code, diverging, bytes) = (self.error_code, self.diverging, self.records.len());
+        let code = self.error_code;
+        let diverging = self.diverging;
+        let bytes = self.records.len();
         format!("error {code}, positions {positions:?}, diverging {diverging:?}, {bytes} bytes")
     }
 
@@ -214,7 +216,8 @@ impl World {
         mut done: impl FnMut(&mut Side) -> anyhow::Result<T>,
     ) -> anyhow::Result<()> {
         let [host, kafka] = &mut self.sides;
-        let (ours, theirs) = (done(host)?, done(kafka)?);
+        let ours = done(host)?;
+        let theirs = done(kafka)?;
         ensure!(ours == theirs, "the host answers\n{ours:?}\nand Apache Kafka\n{theirs:?}");
         Ok(())
     }
@@ -230,7 +233,8 @@ impl World {
         let (mut version, mut epoch) = known.map_or((0, 0), |session| (session.version, session.epoch));
         if begins {
             version = i16::try_from(7 + random.below(12))?;
-            (session, epoch) = (session.filter(|_| random.below(3) == 0), 0);
+            session = session.filter(|_| random.below(3) == 0);
+            epoch = 0;
         } else {
             match random.below(30) {
                 0 => epoch = -1,
@@ -270,7 +274,8 @@ impl World {
 
     fn fetch(&mut self, ask: &Ask) -> anyhow::Result<()> {
         let [host, kafka] = &mut self.sides;
-        let (ours, theirs) = (host.fetch(ask)?, kafka.fetch(ask)?);
+        let ours = host.fetch(ask)?;
+        let theirs = kafka.fetch(ask)?;
         ensure!(ours == theirs, "{ask:?}\n{}", difference(&ours, &theirs));
         if let Some(session) = ask.session.and_then(|number| self.sessions.get_mut(number)) {
             match ours.error_code {

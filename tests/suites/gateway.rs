@@ -57,7 +57,8 @@ fn clients_and_rules_work_through_a_gateway() -> anyhow::Result<()> {
     missing.extend((!tools::for_part("the part foreign", foreign::are_fetched)?).then_some("foreign"));
     let Some(mut scene) = Scene::start()? else { return Ok(()) };
     let [first, then, last] = [FIRST, THEN, LAST].map(|checks| {
-        let (scene, checks) = (&scene, checks.iter().filter(|(name, _)| !missing.contains(name)));
+        let scene = &scene;
+        let checks = checks.iter().filter(|(name, _)| !missing.contains(name));
         let parts = checks.map(|&(name, check)| -> Part<'_> { (name, Box::new(move || check(scene))) });
         in_lanes("gateway", 3, parts.collect())
     });

@@ -51,7 +51,8 @@ fn gateways_answer_as_several_brokers_do() -> anyhow::Result<()> {
 }
 
 fn seeds(count: u64) -> Range<u64> {
-    let (first, runs) = (verbatim_fakes::given_seed(), std::env::var("VERBATIM_RUNS").ok());
+    let first = verbatim_fakes::given_seed();
+    let runs = std::env::var("VERBATIM_RUNS").ok();
     let count = runs.and_then(|runs| runs.parse().ok()).or(first.map(|_| 1)).unwrap_or(count);
     first.unwrap_or(0)..first.unwrap_or(0) + count
 }

@@ -36,12 +36,14 @@ fn no_acknowledged_record_is_lost_repeated_or_unjudged() -> anyhow::Result<()> {
     if !Load::is_installed()? {
         return Ok(());
     }
-    let (mut random, generations) = (Random::announced("gateway_faults"), Generations::default());
+    let mut random = Random::announced("gateway_faults");
+    let generations = Generations::default();
     at_a_site(|site| {
         cases::a_newer_rule_does_not_refuse_a_stored_batch(site)?;
         overtaking::a_refusal_makes_java_repeat_nothing(site)?;
         generations.swap(site.gateways[0].address().port())?;
-        let (load, mut values) = (Load::start(&site.balancer.address.to_string())?, random.fork());
+        let load = Load::start(&site.balancer.address.to_string())?;
+        let mut values = random.fork();
         let feed = || load.feed(generations.confirmed(), &mut values);
         // The load of long runs takes more than a core, and would starve the tests beside this one.
         repeat_during(Duration::from_millis(if soak() { 40 } else { 180 }), feed, || {
@@ -73,8 +75,8 @@ fn strike_and_swap(
     let more = setting("VERBATIM_FAULTS", if soak() { 60 } else { 0 })?;
     let more =
         Vec::from_iter((0..more).filter_map(|_| Fault::ALL.get(random.index(Fault::ALL.len())).copied()));
-    let (mut ports, began) =
-        (site.gateways.each_ref().map(|gateway| gateway.address().port()), Instant::now());
+    let mut ports = site.gateways.each_ref().map(|gateway| gateway.address().port());
+    let began = Instant::now();
     let swap = || {
         ports.reverse();
         // A fault may interrupt it. Either generation may then judge.
@@ -83,7 +85,8 @@ fn strike_and_swap(
     };
     repeat_during(SWAP_INTERVAL, swap, || {
         for fault in Fault::ALL.into_iter().chain(more) {
-            let (seconds, generation) = (began.elapsed().as_secs(), generations.confirmed());
+            let seconds = began.elapsed().as_secs();
+            let generation = generations.confirmed();
             announce(&format!("gateway_faults: {fault:?} after {seconds} s, in generation {generation}"));
             let survived = fault
                 .strike(site, random)

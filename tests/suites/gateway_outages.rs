@@ -42,7 +42,8 @@ fn whatever_works_directly_works_through_the_gateways() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::start_with(3, SETTINGS)? else { return Ok(()) };
     [DIRECT, FORWARDED].into_iter().try_for_each(|topic| traffic::create(&kafka, topic))?;
     // With a target, reads need the lease too. The test does not need that cluster to exist.
-    let (front, absent) = (free_ports()?, free_ports()?.to_string());
+    let front = free_ports()?;
+    let absent = free_ports()?.to_string();
     let start = |more: &[&str]| {
         Gateway::start_fixed(&kafka.bootstrap(), &[&["--advertise", &front.to_string()], more].concat())
     };

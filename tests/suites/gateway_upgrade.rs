@@ -59,7 +59,8 @@ fn no_earlier_gateway_or_host_ignores_a_pattern() -> anyhow::Result<()> {
         command.args(["gateway", "--bootstrap-server", &kafka.bootstrap(), "--listen", "127.0.0.1:0"]);
         Gateway::start_command(command)
     };
-    let (mut old, new) = (earlier()?, Gateway::start(&kafka.bootstrap(), &[])?);
+    let mut old = earlier()?;
+    let new = Gateway::start(&kafka.bootstrap(), &[])?;
     is_refused(require_future_ids(&old, TOPIC), "runs an earlier release, which lacks an option")?;
     is_refused(require_future_ids(&new, TOPIC), &format!(":{}; upgrade them first", old.address().port()))?;
     old.kill()?;
@@ -72,7 +73,8 @@ fn no_earlier_gateway_or_host_ignores_a_pattern() -> anyhow::Result<()> {
     let homes =
         [home("100")?.program(release.program()), home("101")?, home("102")?.program(release.program())];
     let [old, new, late] = homes;
-    let (running, _new) = (old.start()?, new.start()?);
+    let running = old.start()?;
+    let _new = new.start()?;
     let deploy = || {
         let mut command = Command::new(programs::verbatim()?);
         command.args(["module", "deploy"]).arg(workspace().join("tests/modules/kept/has-id.wasm"));
@@ -105,12 +107,11 @@ fn replace(program: &str, has_switched: bool) -> anyhow::Result<()> {
         return Ok(());
     };
     LATER.into_iter().chain([TOPIC]).try_for_each(|topic| traffic::create(&old, topic))?;
-    let (site, today) = (
-        Site { old, new, front: free_ports()?, addresses: [free_ports()?, free_ports()?] },
-        programs::verbatim()?,
-    );
+    let site = Site { old, new, front: free_ports()?, addresses: [free_ports()?, free_ports()?] };
+    let today = programs::verbatim()?;
     let [first, second] = site.addresses.map(|address| site.gateway(release.program(), address));
-    let (mut gateways, _balancer) = ([first?, second?], Balancer::start(site.front, site.addresses)?);
+    let mut gateways = [first?, second?];
+    let _balancer = Balancer::start(site.front, site.addresses)?;
     require_ids(&gateways[0], &[TOPIC])?;
     let traffic = Traffic::start(&site.front.to_string(), TOPIC)?;
     let check = |gateways: &[Gateway; 2], topics: &[&str]| {

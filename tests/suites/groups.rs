@@ -225,7 +225,8 @@ fn kafkas_own_tool_lists_describes_moves_and_deletes_groups() -> anyhow::Result<
 #[test]
 fn a_group_continues_at_the_target_with_the_next_record() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
-    let (source, address) = (kafka.bootstrap(), *kafka.addresses().first().context("no broker")?);
+    let source = kafka.bootstrap();
+    let address = *kafka.addresses().first().context("no broker")?;
     let client = Client::connect(address)?;
     // The records have old timestamps, so the broker would delete them while the groups read.
     client.create_topic("numbers", 1, &[("retention.ms", "-1")])?;
@@ -276,7 +277,8 @@ fn compare(source: &str, target: &Host, groups: &str) -> anyhow::Result<(i32, Ve
 fn offsets_are_copied_after_their_data_and_only_to_inactive_groups() -> anyhow::Result<()> {
     let Some(program) = program("librdkafka")? else { return Ok(()) };
     let homes = (Home::new()?, Home::new()?);
-    let (source, host) = (homes.0.start()?, homes.1.start()?);
+    let source = homes.0.start()?;
+    let host = homes.1.start()?;
     source.create_topic("numbers", 1, &[])?;
     fill(source.address(), "numbers", 20)?;
     commit(&source, "ahead", 25)?;
@@ -308,7 +310,8 @@ fn offsets_are_copied_after_their_data_and_only_to_inactive_groups() -> anyhow::
 
 /// Mirrors once and returns the final status of each group. One of them is not copied, so the command fails.
 fn carry(source: &Host, target: &Host) -> anyhow::Result<Value> {
-    let (source, what) = (source.bootstrap(), ["--topics", "numbers", "--groups", "ahead,live"]);
+    let source = source.bootstrap();
+    let what = ["--topics", "numbers", "--groups", "ahead,live"];
     let arguments = [&["mirror", "--once", "--output", "json", "--source", &source], &what[..]].concat();
     let output = target.verbatim(&arguments, b"")?;
     ensure!(output.status.code() == Some(1), "{output}");

@@ -32,7 +32,9 @@ fn a_history_is_copied_exactly_for_any_division_into_requests() -> anyhow::Resul
     let mut host = home.start()?;
     host.create_topic(COPY.0, 1, &[EXACT])?;
     let mut client = Client::connect(host.address())?;
-    let (mut sent, mut repeated, mut several) = (0, 0, 0);
+    let mut sent = 0;
+    let mut repeated = 0;
+    let mut several = 0;
     while sent < source.batches.len() {
         // Sometimes include batches that have already been stored.
         let from = sent.saturating_sub(usize::try_from(random.below(8))?.saturating_sub(5));
@@ -116,7 +118,8 @@ impl Source {
 
     /// Returns the tag for the batches `from..to`, with all epochs that begin among them.
     fn order(&self, from: usize, to: usize) -> RequestTag {
-        let (before, after) = (self.end(from), self.end(to));
+        let before = self.end(from);
+        let after = self.end(to);
         let entries = self.epochs.iter().filter(|entry| entry.start >= before && entry.start < after);
         RequestTag {
             entries: entries.copied().collect(),

@@ -116,7 +116,8 @@ fn a_key_of_the_first_release_is_inactive_until_its_module_is_selected() -> anyh
 fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -> anyhow::Result<()> {
     let home = home_with_data("f03f8f7")?.arguments(&["--module", "redact=bundled:exact-mirroring"]);
     let host = home.start()?;
-    let (tag, secret) = (order((1, 1), (0, 2), 1), batch(1, 1, &[r#"{"card":2}"#])?);
+    let tag = order((1, 1), (0, 2), 1);
+    let secret = batch(1, 1, &[r#"{"card":2}"#])?;
     let response = Client::connect(host.address())?.produce(MASKED, Some(&tag), &secret)?;
     ensure!(response.error_code == KAFKA_STORAGE_ERROR, "{response:?}");
     host.stop()?;
@@ -146,7 +147,8 @@ fn a_pattern_in_catalogue_2_covers_new_topics() -> anyhow::Result<()> {
 #[test]
 fn a_watched_rule_refuses_nothing_until_it_is_enforced() -> anyhow::Result<()> {
     let home = home_with_data("0.6.0")?;
-    let (host, data) = (home.start()?, home.data().display().to_string());
+    let host = home.start()?;
+    let data = home.data().display().to_string();
     let client = Client::connect(host.address())?;
     let write = || anyhow::Ok(client.produce(WATCHED, None, &batch(0, 0, &["{}"])?)?.error_code);
     ensure!(write()? == 0);
@@ -261,7 +263,8 @@ fn write(host: &Host, data: &Path) -> anyhow::Result<()> {
 
 fn watch(host: &Host, data: &Path) -> anyhow::Result<()> {
     host.create_topic(WATCHED.0, 1, &[])?;
-    let (rule, data) = (workspace().join("tests/modules/kept/has-id.wasm"), data.to_string_lossy());
+    let rule = workspace().join("tests/modules/kept/has-id.wasm");
+    let data = data.to_string_lossy();
     let deploy =
         ["module", "deploy", &rule.to_string_lossy(), "--topics", WATCHED.0, "--watch", "--data", &data];
     host.verbatim(&deploy, b"")?.success().map(drop)

@@ -44,8 +44,8 @@ struct Realm {
 impl Realm {
     fn create(tool: Tool) -> anyhow::Result<Self> {
         let realm = Self { tool, folder: tempfile::tempdir()?, address: free_address()? };
-        let (address, databases) =
-            (realm.address, verbatim_tests::workspace().join("target/tools/kerberos/databases"));
+        let address = realm.address;
+        let databases = verbatim_tests::workspace().join("target/tools/kerberos/databases");
         let config = format!(
             "[libdefaults]\ndefault_realm = TEST\ndns_lookup_kdc = false\ndns_lookup_realm = false\nrdns = false\n\
              dns_canonicalize_hostname = false\nqualify_shortname = \"\"\nudp_preference_limit = 1\nclockskew = 2\n\
@@ -175,7 +175,8 @@ impl Trial {
     }
 
     fn every_kind_of_file_works(&self) -> anyhow::Result<()> {
-        let (keytab, other) = (self.realm.file("alice"), self.realm.file("other-cache"));
+        let keytab = self.realm.file("alice");
+        let other = self.realm.file("other-cache");
         let service = "sasl.kerberos.service.name=old";
         let copies = |properties: &str| {
             for arguments in [&["mirror", "--once"][..], &["verify"]] {

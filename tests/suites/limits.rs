@@ -174,8 +174,10 @@ struct Flood {
 impl Flood {
     /// Sends `bytes` on each connection, either once or repeatedly.
     fn start(address: SocketAddr, bytes: Vec<u8>, again: bool) -> Self {
-        let (done, closed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stop, count) = (Arc::clone(&done), Arc::clone(&closed));
+        let done = Arc::new(AtomicBool::new(false));
+        let closed = Arc::new(AtomicUsize::new(0));
+        let stop = Arc::clone(&done);
+        let count = Arc::clone(&closed);
         let running = thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let mut peers = Vec::new();

@@ -83,7 +83,8 @@ impl Group {
     fn want(&self, member: &Member, indexes: Range<i32>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for index in indexes {
-            let (mut interest, key) = (member.membership.want(partition(index)), (index, member.name));
+            let mut interest = member.membership.want(partition(index));
+            let key = (index, member.name);
             let shown = Shown(Arc::clone(&self.board), key);
             let task = async move {
                 loop {
@@ -99,7 +100,8 @@ impl Group {
 
     /// Waits until exactly these members hold these numbers of partitions, and returns their leases.
     fn until(&self, what: &str, expected: &[(char, usize)]) -> anyhow::Result<BTreeMap<(i32, char), Lease>> {
-        let (begun, mut counts) = (Instant::now(), BTreeMap::new());
+        let begun = Instant::now();
+        let mut counts = BTreeMap::new();
         let held = wait_for(what, PATIENCE, || {
             let board = lock(&self.board);
             ensure!(board.overlaps.is_empty(), "held by two members: {:?}", board.overlaps);
@@ -151,8 +153,11 @@ impl Member {
 fn members_share_partitions_and_take_over_from_each_other() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     let group = Group::new(kafka, "membership-sharing")?;
-    let (a, b, c) = (group.member('a')?, group.member('b')?, group.member('c')?);
-    let (_of_a, _unrelated) = (group.want(&a, 0..2_000), group.want(&c, 5_000..5_010));
+    let a = group.member('a')?;
+    let b = group.member('b')?;
+    let c = group.member('c')?;
+    let _of_a = group.want(&a, 0..2_000);
+    let _unrelated = group.want(&c, 5_000..5_010);
     let mut in_use = group.until("start", &[('a', 2_000), ('c', 10)])?;
 
     let of_b = group.want(&b, 0..2_000);
@@ -192,7 +197,8 @@ fn malformed_messages_and_refusals_are_survived() -> anyhow::Result<()> {
     nameless.until_failure("INVALID_GROUP_ID")?;
 
     let group = Group::new(kafka, "membership-malformed")?;
-    let (a, b) = (group.member('a')?, group.member('b')?);
+    let a = group.member('a')?;
+    let b = group.member('b')?;
     let _of_a = group.want(&a, 0..4);
     group.until("start", &[('a', 4)])?;
     let (joined, has_joined) = mpsc::channel();
@@ -209,8 +215,8 @@ fn malformed_messages_and_refusals_are_survived() -> anyhow::Result<()> {
 
 /// Takes part in a group with malformed messages, and reports for each generation whether it leads it.
 async fn stranger(address: String, group: &'static str, joined: mpsc::Sender<bool>) -> anyhow::Result<()> {
-    let (connection, group) =
-        (Connection::connect(address, ClientConfig::default()).await?, GroupId(group.into()));
+    let connection = Connection::connect(address, ClientConfig::default()).await?;
+    let group = GroupId(group.into());
     let junk = Bytes::from_static(br#"{"wanted":[1,2"#);
     let mut join = JoinGroupRequest::default()
         .with_group_id(group.clone())
@@ -251,7 +257,8 @@ fn members_follow_a_coordinator_that_is_stopped_killed_or_frozen() -> anyhow::Re
     let settings = [LIVELY, &["controllers=all", "group.min.session.timeout.ms=8000"]].concat();
     let Some(mut kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let group = Group::new(&kafka, "moving")?;
-    let (a, b) = (group.member('a')?, group.member('b')?);
+    let a = group.member('a')?;
+    let b = group.member('b')?;
     let mut wanted = vec![group.want(&a, 0..10), group.want(&b, 0..10)];
     group.until("start", &[('a', 5), ('b', 5)])?;
     for (fault, share) in ["stop", "kill", "freeze"].into_iter().zip(6..) {

@@ -177,7 +177,8 @@ fn whole_partitions(kafka: &Kafka, isolation: &str) -> anyhow::Result<Vec<Stretc
         let (start, end) = bounds(kafka, isolation, (partition.topic, partition.index))?;
         if end > start {
             let index = partition.index.to_string();
-            let (start, end) = (start.to_string(), end.to_string());
+            let start = start.to_string();
+            let end = end.to_string();
             stretches.push([partition.topic.to_owned(), index, start, "-".to_owned(), end]);
         }
     }
@@ -220,7 +221,8 @@ fn moves_at_every_stop(
     let all = all.get("offsets").and_then(Value::as_array).context("no offsets")?;
     let all: Vec<i64> = all.iter().filter_map(Value::as_i64).collect();
     ensure!(all.len() > 10, "{all:?}");
-    let (mut stops, mut with_epoch) = (Vec::new(), 0);
+    let mut stops = Vec::new();
+    let mut with_epoch = 0;
     for line in moves {
         let number = |name: &str| line.get(name).and_then(Value::as_i64);
         ensure!(line.get("difference") == Some(&Value::Null), "{line}");

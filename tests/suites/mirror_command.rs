@@ -92,7 +92,8 @@ fn the_output_is_json_also_for_failures() -> anyhow::Result<()> {
     pair.fill()?;
     pair.target.create_topic("other", 1, &[])?;
     let unreachable = free_address()?.to_string();
-    let (source, target) = (pair.source.bootstrap(), pair.target.bootstrap());
+    let source = pair.source.bootstrap();
+    let target = pair.target.bootstrap();
     let call = |command: &str, source: &str, target: &str, more: &[&str]| -> anyhow::Result<Output> {
         let fixed = [command, "--output", "json", "--source", source, "--target", target];
         run::run(Command::new(programs::verbatim()?).args(fixed).args(more), b"")
@@ -422,7 +423,8 @@ struct Pair {
 
 impl Pair {
     fn new() -> anyhow::Result<Self> {
-        let (source_home, home) = (Home::new()?, Home::new()?);
+        let source_home = Home::new()?;
+        let home = Home::new()?;
         Ok(Self { source: source_home.start()?, source_home, target: home.start()?, home })
     }
 
@@ -449,7 +451,8 @@ fn fill(source: &Host) -> anyhow::Result<Vec<u8>> {
     source.create_topic("orders", 2, &[EXACT, "retention.ms=1000000"])?;
     source.create_topic("other", 1, &[])?;
     let client = Client::connect(source.address())?;
-    let (first, second) = (batch(100, 2, &["payload", "payload"])?, batch(102, 3, &["payload", "payload"])?);
+    let first = batch(100, 2, &["payload", "payload"])?;
+    let second = batch(102, 3, &["payload", "payload"])?;
     let written = [first, second].concat();
     let response = client.produce(("orders", 0), Some(&order((0, -1), (0, 104), 3)), &written)?;
     ensure!(response.error_code == 0, "{response:?}");

@@ -98,7 +98,8 @@ impl Mirror {
         let lines = BufReader::new(child.stdout.take().context("no output")?).lines();
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        let (log, events) = Default::default();
+        let log = Default::default();
+        let events = Default::default();
         Ok(Self { child, lines: printed, log, events, states: BTreeMap::new(), has_caught_up: false })
     }
 
@@ -106,7 +107,8 @@ impl Mirror {
     fn for_people(mut command: Command, log: &Path) -> anyhow::Result<Self> {
         let file = File::create(log)?;
         let child = command.stdout(file.try_clone()?).stderr(file).spawn()?;
-        let (lines, events) = (mpsc::channel().1, Vec::new());
+        let lines = mpsc::channel().1;
+        let events = Vec::new();
         Ok(Self { child, lines, log: log.to_owned(), events, states: BTreeMap::new(), has_caught_up: false })
     }
 
@@ -125,7 +127,8 @@ impl Mirror {
 
     /// Waits for a snapshot in which all partitions are in this state, and for an event about each of them.
     fn until(&mut self, state: &str) -> anyhow::Result<Value> {
-        let (mut last, began) = (Value::Null, Instant::now());
+        let mut last = Value::Null;
+        let began = Instant::now();
         loop {
             let line = self.next_line(began).with_context(|| format!("never {state}, at last {last}"))?;
             if line["event"] != "snapshot" {

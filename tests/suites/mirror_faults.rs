@@ -76,7 +76,8 @@ fn one_round(
         let count = u32::try_from(random.below(7))?;
         anyhow::Ok(Faults { count: count + 3, one_in: 2 + random.below(10) })
     };
-    let (before, behind) = (faults()?, faults()?);
+    let before = faults()?;
+    let behind = faults()?;
     let copy = Copy::start(random.number(), behind)?;
     source.set_faults(before);
     let topics = topics(expected);

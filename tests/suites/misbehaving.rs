@@ -210,7 +210,8 @@ impl Others {
         let done = Arc::new(AtomicBool::new(false));
         // One topic in each mode, and a partition of the hostile module's own topic.
         let writers = [("calm", true), ("plain", false), ("wild", true)].map(|(topic, exact)| {
-            let (done, written) = (Arc::clone(&done), Arc::new(AtomicI64::new(0)));
+            let done = Arc::clone(&done);
+            let written = Arc::new(AtomicI64::new(0));
             let count = Arc::clone(&written);
             (written, thread::spawn(move || go_on(address, (topic, exact), &done, &count)))
         });

@@ -50,7 +50,8 @@ fn the_bundled_module_passes_all_suites() -> anyhow::Result<()> {
 #[test]
 fn differences_are_reported_with_scenario_and_request() -> anyhow::Result<()> {
     let files = Files::new()?;
-    let (module, wrong) = (files.exact_mirroring()?, files.write("wrong.toml", WRONG)?);
+    let module = files.exact_mirroring()?;
+    let wrong = files.write("wrong.toml", WRONG)?;
     let junit = files.folder.path().join("report.xml").display().to_string();
     let output = files.test(&[&module, &wrong, "--junit", &junit], "text")?;
     ensure!(output.status.code() == Some(1), "{output}");

@@ -161,7 +161,8 @@ fn confluent_kafka_in_every_codec(broker: &Broker) -> anyhow::Result<()> {
                 "{name}"
             );
             assert_eq!(record.get("leaderEpoch"), Some(&0.into()), "{name}: record {i}");
-            let (key, value) = (format!("key-{i}"), format!("{:x<400}", format!("value-{i}-")));
+            let key = format!("key-{i}");
+            let value = format!("{:x<400}", format!("value-{i}-"));
             assert_eq!(record.get("key"), Some(&hex(key.as_bytes()).into()), "{name}: record {i}");
             assert_eq!(record.get("value"), Some(&hex(value.as_bytes()).into()), "{name}: record {i}");
         }

@@ -115,7 +115,8 @@ fn the_image_runs_as_its_settings_say() -> anyhow::Result<()> {
 fn the_health_check_needs_only_one_of_the_addresses() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0"]);
     let host = home.start()?;
-    let (kafka, metrics) = (host.address().to_string(), host.metrics_address()?.to_string());
+    let kafka = host.address().to_string();
+    let metrics = host.metrics_address()?.to_string();
     let check = |arguments: &[&str]| host.verbatim(&[&["health"], arguments].concat(), b"");
     let healthy = check(&["--listen", &kafka])?;
     ensure!(healthy.clone().success()? == format!("healthy: {kafka}: accepts Kafka clients\n"), "{healthy}");

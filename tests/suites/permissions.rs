@@ -94,7 +94,8 @@ fn others_keep_their_names(round: &Round<'_>) -> anyhow::Result<()> {
     round.source.run("acl ALLOW limited READ TOPIC *")?;
     round.target.run("acl ALLOW stranger ALL TOPIC payroll+")?;
     let plan = round.migrate(User::Admin, "--dry-run", 0)?;
-    let (changes, commands) = (plan["changes"].to_string(), plan["permission_commands"].to_string());
+    let changes = plan["changes"].to_string();
+    let commands = plan["permission_commands"].to_string();
     ensure!(
         changes.contains("on topic own") && !changes.contains("on topic *") && !commands.contains("payroll"),
         "{plan:#}"
@@ -164,7 +165,8 @@ impl Round<'_> {
     }
 
     fn check(&self, plan: &Value) -> anyhow::Result<()> {
-        let (different, named) = (self.different()?, plan["permissions"].as_array().context("no list")?);
+        let different = self.different()?;
+        let named = plan["permissions"].as_array().context("no list")?;
         announce(&format!("permissions: {} different answers", different.len()));
         for (question, is_gained) in &different {
             ensure!(
@@ -195,8 +197,8 @@ fn changes(before: &Answers, after: Answers) -> Vec<(Question, bool)> {
 }
 
 fn run_commands(cluster: &Target, commands: &Value) -> anyhow::Result<()> {
-    let (tool, login) =
-        (tools::find("kafka-acls")?.context("no kafka-acls")?, cluster.properties(User::Admin));
+    let tool = tools::find("kafka-acls")?.context("no kafka-acls")?;
+    let login = cluster.properties(User::Admin);
     for command in commands.as_array().into_iter().flatten().filter_map(Value::as_str) {
         let line = command.replace('\'', "").replace("admin.properties", &login.to_string_lossy());
         tool.succeed(&Vec::from_iter(line.split(' ').skip(1)))?;

@@ -36,7 +36,8 @@ const INVALID_RECORD: i16 = 87;
 
 #[test]
 fn rules_change_and_drop_only_new_data_records() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("normal", 1, &[REWRITE, FOREVER])?;
     host.create_topic("exact", 1, &[REWRITE, EXACT])?;
@@ -100,7 +101,8 @@ fn of_mirrors(client: &Client) -> anyhow::Result<()> {
 
 #[test]
 fn a_deployed_rule_stays_until_it_is_removed() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("orders", 1, &[REWRITE, FOREVER])?;
     let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY];
@@ -159,12 +161,14 @@ fn a_deployed_rule_stays_until_it_is_removed() -> anyhow::Result<()> {
 
 #[test]
 fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Result<()> {
-    let (folder, homes) = (Folder::new()?, [Home::new()?, Home::new()?]);
-    let (source, target) = (homes[0].start()?, homes[1].start()?);
+    let folder = Folder::new()?;
+    let homes = [Home::new()?, Home::new()?];
+    let source = homes[0].start()?;
+    let target = homes[1].start()?;
     source.create_topic("orders", 1, &[FOREVER])?;
     folder.at(&target, &["deploy", "suffix.wasm"])?.success()?;
-    let (client, addresses) =
-        (Client::connect(source.address())?, [source.address(), target.address()].map(|one| one.to_string()));
+    let client = Client::connect(source.address())?;
+    let addresses = [source.address(), target.address()].map(|one| one.to_string());
     let run = |command: &[&str]| {
         let mut verbatim = Command::new(programs::verbatim()?);
         run::run(
@@ -207,7 +211,8 @@ pub(super) struct Folder(pub(super) TempDir);
 
 impl Folder {
     pub(super) fn new() -> anyhow::Result<Self> {
-        let (folder, rule) = (TempDir::new()?, verbatim_artifact::suffix_rule()?);
+        let folder = TempDir::new()?;
+        let rule = verbatim_artifact::suffix_rule()?;
         fs::write(folder.path().join("suffix.wasm"), rule)?;
         // A custom section with the name `n`, large enough for several records of `__verbatim`.
         fs::write(
@@ -274,11 +279,13 @@ pub(super) fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Re
 
 /// Returns the offsets and values of the data records in batches that are uncompressed or have zstd.
 fn values(client: &Client, topic: &str) -> anyhow::Result<Vec<(i64, String)>> {
-    let (log, mut values) = (client.fetch_all((topic, 0), 0)?, Vec::new());
+    let log = client.fetch_all((topic, 0), 0)?;
+    let mut values = Vec::new();
     for frame in frames(&log) {
         let batch = Batch::parse(frame.bytes())?;
         ensure!(verbatim_batch::crc_matches(frame.bytes()), "a wrong checksum");
-        let (header, payload) = (batch.header(), batch.payload());
+        let header = batch.header();
+        let payload = batch.payload();
         let plain =
             if batch.plain_records().is_some() { payload.to_vec() } else { zstd::decode_all(payload)? };
         for record in Records::new(&plain, header.record_count).filter(|_| !header.attributes.is_control()) {

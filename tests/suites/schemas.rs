@@ -137,10 +137,13 @@ fn real_serializers_work(gateway: &Gateway, registry: &Registry, front: &Front) 
 }
 
 fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front) -> anyhow::Result<()> {
-    let (address, is_done, seed) = (gateway.broker(1)?, AtomicBool::new(false), now_ms().unsigned_abs());
+    let address = gateway.broker(1)?;
+    let is_done = AtomicBool::new(false);
+    let seed = now_ms().unsigned_abs();
     println!("schemas: seed {seed}");
     let flood = |producer: u64| {
-        let (client, mut state) = (Client::connect(address)?, seed ^ producer << 40);
+        let client = Client::connect(address)?;
+        let mut state = seed ^ producer << 40;
         while !is_done.load(Relaxed) {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let id = u32::try_from(state >> 33)?;
@@ -151,7 +154,8 @@ fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front)
         }
         anyhow::Ok(())
     };
-    let (begun, before) = (Instant::now(), front.requests()?.len());
+    let begun = Instant::now();
+    let before = front.requests()?.len();
     let strange = || {
         anyhow::Ok(
             front
@@ -173,14 +177,16 @@ fn random_ids_harm_nobody(gateway: &Gateway, registry: &Registry, front: &Front)
         is_done.store(true, Relaxed);
         floods.into_iter().try_for_each(|flood| flood.join().ok().context("a panic")?).and(others)
     })?;
-    let (asked, allowed) = (strange()?, usize::try_from(begun.elapsed().as_millis() / 100)? + 2);
+    let asked = strange()?;
+    let allowed = usize::try_from(begun.elapsed().as_millis() / 100)? + 2;
     ensure!(asked <= allowed, "{asked} requests instead of at most {allowed}");
     Ok(())
 }
 
 fn known_schemas_outlast_the_registry(gateway: &mut Gateway, registry: &Registry) -> anyhow::Result<()> {
-    let ([known, new], client) =
-        ([registry.add("raw-value")?, registry.add("raw-value")?], Client::connect(gateway.broker(1)?)?);
+    let known = registry.add("raw-value")?;
+    let new = registry.add("raw-value")?;
+    let client = Client::connect(gateway.broker(1)?)?;
     write(&client, &[(known, VALID)], 0)?;
     registry.signal(Signal::STOP)?;
     let message = write(&client, &[(known, VALID), (new, VALID)], AGAIN)?.error_message;
@@ -215,21 +221,25 @@ fn the_password_appears_nowhere(gateway: &Gateway, kafka: &Kafka) -> anyhow::Res
 
 fn a_host_waits_for_schemas(host: &Host, registry: &Registry) -> anyhow::Result<()> {
     ["raw", "in-c"].iter().try_for_each(|topic| host.create_topic(topic, 1, &[]))?;
-    let (folder, data) = (Folder::new()?, host.data().display().to_string());
+    let folder = Folder::new()?;
+    let data = host.data().display().to_string();
     let deploy =
         |url: &str| folder.module(&["deploy", RULE, "--registry", url, "--topics", "raw", "--data", &data]);
     fails(deploy(registry.url.trim_end_matches("/v6")), "the whole path")?;
     deploy(&registry.url)?.success()?;
-    let ([known, new, later], client) =
-        ([(); 3].map(|()| registry.add("raw-value")), Client::connect(host.address())?);
-    let (known, new, later) = (known?, new?, later?);
+    let [known, new, later] = [(); 3].map(|()| registry.add("raw-value"));
+    let client = Client::connect(host.address())?;
+    let known = known?;
+    let new = new?;
+    let later = later?;
     write(&client, &[(known, VALID)], 0)?;
     write(&client, &[(registry.add("other-value")?, VALID)], INVALID_RECORD)?;
 
     // A batch that needs no schema must not overtake one that waits for its own.
     let mut wire = Wire::connect(host.address())?;
     let sent = [new, known].map(|id| {
-        let (mut request, records) = (produce("raw", &[""])?, batch(&[(id, VALID)])?);
+        let mut request = produce("raw", &[""])?;
+        let records = batch(&[(id, VALID)])?;
         let partitions = request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data);
         partitions.for_each(|data| data.records = Some(records.clone().into()));
         wire.send(9, &request)
@@ -284,7 +294,8 @@ fn a_rule_in_c_asks_too(
 }
 
 fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry) -> anyhow::Result<()> {
-    let (source, url) = (kafka.bootstrap(), &registry.url);
+    let source = kafka.bootstrap();
+    let url = &registry.url;
     bench::client(kafka)?.produce(("avro", 0), None, &batch(&[(registry.add("avro-value")?, b"\x04a")])?)?;
     let verbatim = |line: String| run::run(Command::new(programs::verbatim()?).args(line.split(' ')), b"");
     let tested =
@@ -341,7 +352,8 @@ fn a_mirror_watches_and_holds_back(
             b"",
         )
     };
-    let (source, id) = (bench::client(kafka)?, registry.add("later-value")?);
+    let source = bench::client(kafka)?;
+    let id = registry.add("later-value")?;
     bench::create_topic(&source, "later", 1)?;
     let copied = || anyhow::Ok(Client::connect(target.address())?.latest(("later", 0))?.0);
     let mode =

@@ -72,8 +72,10 @@ fn a_secured_cluster_is_copied_and_compared_with_every_method() -> anyhow::Resul
 /// librdkafka, and with PKCS12, JKS and PEM stores.
 fn ways(source: &Secured) -> anyhow::Result<Vec<(&'static str, String)>> {
     let file = |name: &str| source.file(name).display().to_string();
-    let (ca, trust, client, pem) =
-        (file("ca.pem"), file("trust.p12"), file("client.p12"), file("client.pem"));
+    let ca = file("ca.pem");
+    let trust = file("trust.p12");
+    let client = file("client.p12");
+    let pem = file("client.pem");
     fs::write(source.file("password"), format!("{PASSWORD}\n"))?;
     fs::write(source.file("token"), token()?)?;
     let quoted = PASSWORD.replace('"', "\\\\\"");
@@ -189,7 +191,8 @@ fn stays_connected(
     denied.with_context(|| text.clone())?;
     ensure!(!text.contains("closed"), "a connection was lost: {text}");
     let lines = lines()?;
-    let (denied, solved) = (lines.first().context("no line")?, lines.get(1).context("no line")?);
+    let denied = lines.first().context("no line")?;
+    let solved = lines.get(1).context("no line")?;
     ensure!(lines.len() == 2 && solved.contains(" are copied again"), "{lines:#?}");
     ensure!(denied.contains("TOPIC_AUTHORIZATION_FAILED (29); remedy: grant this user Read"), "{lines:#?}");
     contains_no_secret(&text)?;

@@ -15,7 +15,8 @@ use verbatim_tests::{BesideLog as _, tools};
 #[test]
 fn an_old_client_logs_in_without_headers() -> anyhow::Result<()> {
     let Some(secured) = SecuredHost::start()? else { return Ok(()) };
-    let (address, authority) = (secured.address("SASL_SSL"), secured.file("ca.pem").display().to_string());
+    let address = secured.address("SASL_SSL");
+    let authority = secured.file("ca.pem").display().to_string();
     for password in [PASSWORD, "wrong"] {
         let printed = old_python([&address, &authority, "SCRAM-SHA-512", ADMIN, password])?;
         ensure!((printed.trim() == "refused") == (password == "wrong"), secured.host.log());

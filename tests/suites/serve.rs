@@ -43,7 +43,8 @@ fn a_copied_partition_keeps_one_file_open() -> anyhow::Result<()> {
     let home = Home::new()?.open_files(250, 250).arguments(&["--flush", "never"]);
     let host = home.start()?;
     host.create_topic("wide", 150, &[EXACT])?;
-    let (client, records) = (Client::connect(host.address())?, batch(0, 0, &["a"])?);
+    let client = Client::connect(host.address())?;
+    let records = batch(0, 0, &["a"])?;
     for index in 0..150 {
         let response = client.produce(("wide", index), Some(&order((0, -1), (0, 1), 0)), &records)?;
         anyhow::ensure!(response.error_code == 0, "{response:?}");
@@ -54,7 +55,8 @@ fn a_copied_partition_keeps_one_file_open() -> anyhow::Result<()> {
 
 #[test]
 fn an_unreachable_advertised_address_is_reported_once() -> anyhow::Result<()> {
-    let (folder, advertised) = (TempDir::new()?, free_address()?);
+    let folder = TempDir::new()?;
+    let advertised = free_address()?;
     let file = folder.path().join("verbatim.toml");
     fs::write(&file, "[[serve.mirror]]\nname = 'eu'\nsource = '127.0.0.1:1'\ntopics = ['orders']\n")?;
     let file = file.to_str().context("the path is not valid UTF-8")?;

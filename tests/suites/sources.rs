@@ -20,7 +20,8 @@ fn config(source: &str, target: &Host, topics: &str) -> anyhow::Result<MirrorCon
 
 /// Runs a command, and checks its exit code and words of its output. Adds both clusters unless it is a promotion.
 fn expect((source, target): (&str, &Host), command: &str, code: i32, words: &[&str]) -> anyhow::Result<()> {
-    let (mut arguments, address) = (Vec::from_iter(command.split(' ')), target.bootstrap());
+    let mut arguments = Vec::from_iter(command.split(' '));
+    let address = target.bootstrap();
     if !command.starts_with("promote") {
         arguments.extend(["--source", source, "--target", &address]);
     }

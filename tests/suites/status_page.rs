@@ -119,7 +119,8 @@ struct Site {
 
 impl Site {
     fn new() -> anyhow::Result<Self> {
-        let (configuration, address) = (TempDir::new()?, free_address()?);
+        let configuration = TempDir::new()?;
+        let address = free_address()?;
         let file = configuration.path().join("verbatim.toml");
         let file = file.to_str().context("the path is not valid UTF-8")?;
         let home = Home::new()?.arguments(&["--config-file", file, "--metrics-listen", &address.to_string()]);

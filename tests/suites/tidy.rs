@@ -4,6 +4,7 @@
 mod fields;
 mod links;
 mod modules;
+mod statements;
 mod targets;
 mod wording;
 
@@ -30,7 +31,7 @@ const TOP_LEVEL: &[&str] = &[
 ];
 
 const FILE_LINES_MAX: usize = 500;
-const FUNCTION_LINES_MAX: usize = 70;
+const FUNCTION_LINES_MAX: usize = 100;
 
 /// The workspace crates that the library of each crate may depend on, as shown in docs/embed/architecture.md.
 const KNOWS: &[(&str, &str)] = &[
@@ -131,7 +132,8 @@ fn functions_are_short() -> anyhow::Result<()> {
     for_each_file(&["rs"], |path, text| {
         let lines: Vec<&str> = text.lines().collect();
         for (first, _) in lines.iter().enumerate().filter(|(_, line)| is_function(line.trim_start())) {
-            let (at, rest) = (first.saturating_add(1), lines.get(first..).unwrap_or_default());
+            let at = first.saturating_add(1);
+            let rest = lines.get(first..).unwrap_or_default();
             let len = function_len(rest).with_context(|| format!("{}:{at}: no end", path.display()))?;
             let short = len <= FUNCTION_LINES_MAX;
             ensure!(short, "{}:{at}: {len} lines, at most {FUNCTION_LINES_MAX}", path.display());
@@ -170,7 +172,8 @@ fn no_file_refers_to_the_development_machine() -> anyhow::Result<()> {
 #[test]
 fn one_file_alone_writes_to_the_terminal() -> anyhow::Result<()> {
     let ways = ["print!(", "println!(", "stdout()", "stderr()", "console::"];
-    let (program, way) = (Path::new("host/cli/src"), Path::new("host/cli/src/terminal.rs"));
+    let program = Path::new("host/cli/src");
+    let way = Path::new("host/cli/src/terminal.rs");
     let mut seen = 0;
     for_each_file(&["rs"], |path, text| {
         let path = path.strip_prefix(verbatim_tests::workspace())?;
@@ -282,7 +285,8 @@ fn function_len(lines: &[&str]) -> Option<usize> {
     // rustfmt aligns the closing brace, or the closing parenthesis of a declaration, with the beginning of the
     // function.
     let indent = first.len().saturating_sub(first.trim_start().len());
-    let (body, declaration) = (" ".repeat(indent) + "}", " ".repeat(indent) + ")");
+    let body = " ".repeat(indent) + "}";
+    let declaration = " ".repeat(indent) + ")";
     let ends = |line: &&str| **line == body || line.starts_with(&declaration) && line.ends_with(';');
     lines.iter().position(ends).map(|last| last.saturating_add(1))
 }

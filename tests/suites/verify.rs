@@ -102,7 +102,8 @@ fn planted() -> anyhow::Result<Vec<Planted>> {
     shifted.get_mut(6).map(|batch| place(batch, 11, 2)).context("no batch")??;
     let mut epoch = log.clone();
     epoch.get_mut(6).map(|batch| place(batch, 12, 1)).context("no batch")??;
-    let (inside, behind) = (batch(11, 1, &["z"])?, batch(15, 2, &["z"])?);
+    let inside = batch(11, 1, &["z"])?;
+    let behind = batch(15, 2, &["z"])?;
     Ok(vec![
         ("flipped", 10, flipped),
         ("shifted", 11, shifted),
@@ -302,7 +303,8 @@ fn invalid_arguments_and_an_unreachable_cluster_have_exit_code_2() -> anyhow::Re
     let pair = Pair::start()?;
     pair.topic("same", &[], &full()?, &full()?)?;
     let unreachable = free_address()?.to_string();
-    let (source, target) = (pair.source.bootstrap(), pair.target.bootstrap());
+    let source = pair.source.bootstrap();
+    let target = pair.target.bootstrap();
     for (arguments, expected) in [
         // The target is that of --bootstrap-server.
         (vec!["--source", &source, "--topics", "same"], "the same cluster"),

@@ -60,7 +60,8 @@ fn readers_come_before_their_writers() -> anyhow::Result<()> {
 }
 
 fn run_applications(gateway: &Gateway, kcat: &Tool, counter: &Tool) -> anyhow::Result<()> {
-    let (address, state) = (gateway.bootstrap(), TempDir::new()?);
+    let address = gateway.bootstrap();
+    let state = TempDir::new()?;
     let mut command = Command::new(counter.program());
     let _counter = Killed(command.arg(&address).arg(state.path()).stderr(Stdio::null()).spawn()?);
     let run = |client_id: &str, options: &str| {
@@ -100,8 +101,8 @@ fn call_as<R: Request>(
     let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
     let header =
         encoded(R::header_version(version), &header.with_client_id(Some(client_id.to_owned().into())))?;
-    let (frame, mut wire) =
-        ([header, encoded(version, request)?].concat(), Wire::connect(gateway.broker(1)?)?);
+    let frame = [header, encoded(version, request)?].concat();
+    let mut wire = Wire::connect(gateway.broker(1)?)?;
     wire.stream.write_all(&[&i32::try_from(frame.len())?.to_be_bytes()[..], &frame].concat())?;
     wire.receive::<R>(version, 0)
 }
@@ -157,7 +158,8 @@ fn the_page_has_the_order(gateway: &Gateway) -> anyhow::Result<()> {
 }
 
 fn a_running_mirror_makes_way(site: &mut Plain, kcat: &Tool) -> anyhow::Result<()> {
-    let (mirror, copies) = (Mirror::between(site, "words,counts")?, bench::client(&site.clusters[1])?);
+    let mirror = Mirror::between(site, "words,counts")?;
+    let copies = bench::client(&site.clusters[1])?;
     let end = || anyhow::Ok(copies.latest(("words", 0))?.0);
     wait_for("copy", PATIENCE, || Ok(end().ok().filter(|end| *end == 1)))?;
     let ended = site.switch()?;

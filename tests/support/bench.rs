@@ -199,7 +199,8 @@ impl Topic {
         for _ in 0..5_000 {
             let mut line = String::from("{");
             while line.len() < self.record_bytes.saturating_sub(60) {
-                let (field, number) = (random.below(40), random.number());
+                let field = random.below(40);
+                let number = random.number();
                 line += &format!("\"field_{field}\":\"{number:x}\",");
             }
             text += &format!("{line:width$}}}\n", width = self.record_bytes.saturating_sub(1));

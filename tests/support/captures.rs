@@ -44,7 +44,8 @@ pub fn all() -> anyhow::Result<Vec<Capture>> {
 /// Fails if a file cannot be read or written, or if the source does not respond.
 pub fn make(source: &EveryKind) -> anyhow::Result<()> {
     for partition in kept() {
-        let (folder, index) = (folder(partition), u32::try_from(partition.index)?);
+        let folder = folder(partition);
+        let index = u32::try_from(partition.index)?;
         let log = segments::log_bytes(&source.kafka.data(), partition.topic, index)?;
         let name = (partition.topic, partition.index);
         let responses = Responses::ask(&source.kafka.addresses(), name, &times_of(&log)?)?;

@@ -152,15 +152,15 @@ impl Comparison {
     /// Fails if a process does not start.
     pub fn start(has_lines: bool) -> anyhow::Result<Option<Self>> {
         bench::optimize_java("1g")?;
-        let (rounds, percent) =
-            (setting("VERBATIM_BENCH_ROUNDS", 3)?, setting("VERBATIM_BENCH_PERCENT", 100)?);
+        let rounds = setting("VERBATIM_BENCH_ROUNDS", 3)?;
+        let percent = setting("VERBATIM_BENCH_PERCENT", 100)?;
         ensure!(
             rounds > 0 && percent > 0,
             "VERBATIM_BENCH_ROUNDS and VERBATIM_BENCH_PERCENT must be at least 1"
         );
         let Some(mirrormaker) = tools::find("mirrormaker")? else { return Ok(None) };
-        let (lines, settings) =
-            ([Line::bind(ROUND_TRIP)?, Line::bind(ROUND_TRIP)?], [STEADY, BROKER].concat());
+        let lines = [Line::bind(ROUND_TRIP)?, Line::bind(ROUND_TRIP)?];
+        let settings = [STEADY, BROKER].concat();
         let start = |line: &Line| {
             if has_lines { line.start_broker(&settings) } else { Kafka::start_with(1, &settings) }
         };
@@ -190,8 +190,8 @@ impl Comparison {
     /// Fails if the producer fails.
     pub fn fill(&self, topic: Topic) -> anyhow::Result<Filled> {
         let topic = Topic { records: self.scaled(topic.records), start: self.scaled(topic.start), ..topic };
-        let ((bytes, producer_seconds), source) =
-            (topic.fill_timed(&self.source)?, bench::client(&self.source)?);
+        let (bytes, producer_seconds) = topic.fill_timed(&self.source)?;
+        let source = bench::client(&self.source)?;
         let ends = (0..i32::try_from(topic.partitions)?).map(|index| {
             wait_for("the last marker", PATIENCE, || {
                 let stable = source.stable((topic.name, index))?;
@@ -220,7 +220,8 @@ impl Comparison {
         distant: Distant,
         mut verbatim: impl FnMut(&str) -> anyhow::Result<(Run, u64)>,
     ) -> anyhow::Result<Case> {
-        let (mut ours, mut theirs) = (Vec::<(Run, u64)>::new(), Vec::new());
+        let mut ours = Vec::<(Run, u64)>::new();
+        let mut theirs = Vec::new();
         for round in 0..usize::try_from(self.rounds)?.saturating_add(WARM_UP) {
             if ours.first().is_none_or(|(run, _)| run.seconds < LONG_SECONDS) {
                 ours.push(verbatim(&format!("verbatim-{distant:?}-{round}.{}", filled.topic.name))?);
@@ -259,7 +260,8 @@ impl Comparison {
 
     /// Copies a topic with MirrorMaker. Returns the cost and the size of the copy.
     fn mirrormaker(&self, filled: &Filled, distant: Distant, prefix: &str) -> anyhow::Result<(Run, u64)> {
-        let (topic, target) = (filled.topic, bench::client(&self.target)?);
+        let topic = filled.topic;
+        let target = bench::client(&self.target)?;
         let copy = format!("{prefix}.{}", topic.name);
         bench::create_topic(&target, &copy, topic.partitions)?;
         let [source_address, target_address] = self.addresses(distant);
@@ -311,7 +313,8 @@ impl Comparison {
         let own = || process.map_or(Ok(0.0), cpu_seconds);
         let brokers =
             || anyhow::Ok(cpu_seconds(self.source.process(1)?)? + cpu_seconds(self.target.process(1)?)?);
-        let (began, before) = (Instant::now(), (own()?, brokers()?));
+        let began = Instant::now();
+        let before = (own()?, brokers()?);
         work()?;
         Ok(Run {
             seconds: began.elapsed().as_secs_f64(),
@@ -403,7 +406,8 @@ impl Filled {
     fn figures(&self, copies: Vec<(Run, u64)>) -> Figures {
         let (runs, sizes): (Vec<Run>, Vec<u64>) = copies.into_iter().unzip();
         let of = |value: fn(&Run) -> f64| median(runs.iter().map(value));
-        let (seconds, source_mb) = (of(|run| run.seconds), megabytes(self.bytes));
+        let seconds = of(|run| run.seconds);
+        let source_mb = megabytes(self.bytes);
         Figures {
             mb_per_second: source_mb / seconds,
             records_per_second: f64::from(self.topic.records) / seconds,
@@ -425,7 +429,8 @@ impl fmt::Display for Case {
         )?;
         writeln!(out, "{:<32} {:>10} {:>12} {:>6}", "medians", "Verbatim", "MirrorMaker", "ratio")?;
         let mut row = |name: &str, digits: usize, value: fn(&Figures) -> f64| {
-            let (ours, theirs) = (value(&self.verbatim), value(&self.mirrormaker));
+            let ours = value(&self.verbatim);
+            let theirs = value(&self.mirrormaker);
             writeln!(out, "{name:<32} {ours:>10.digits$} {theirs:>12.digits$} {:>6.3}", ours / theirs)
         };
         row("MB/s", 1, |figures| figures.mb_per_second)?;

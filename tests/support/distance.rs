@@ -108,7 +108,8 @@ async fn relay_all(
         let (client, _) = listener.accept().await?;
         let Ok(server) = TcpStream::connect(broker).await else { continue };
         client.set_nodelay(true).and(server.set_nodelay(true))?;
-        let (client, server) = (client.into_split(), server.into_split());
+        let client = client.into_split();
+        let server = server.into_split();
         tokio::spawn(delay(client.0, server.1, rtt / 2, Some(counts.counter())));
         tokio::spawn(delay(server.0, client.1, rtt / 2, None));
     }
@@ -121,7 +122,8 @@ async fn delay(
     time: Duration,
     mut counter: Option<Counter>,
 ) -> std::io::Result<()> {
-    let ((sender, line), runtime) = (std::sync::mpsc::channel::<(Instant, Vec<u8>)>(), Handle::current());
+    let (sender, line) = std::sync::mpsc::channel::<(Instant, Vec<u8>)>();
+    let runtime = Handle::current();
     // Tokio's timers are up to two milliseconds late, which would double a short distance.
     std::thread::Builder::new().spawn(move || {
         line.into_iter().try_for_each(|(due, bytes)| {

@@ -268,7 +268,8 @@ impl Kafka {
     /// # Errors
     /// Fails with the broker's log if it does not start.
     pub fn add_broker(&mut self) -> anyhow::Result<SocketAddr> {
-        let (others, address) = (self.brokers.len(), free_address()?);
+        let others = self.brokers.len();
+        let address = free_address()?;
         self.brokers.push(Broker { id: others + 1, address, controller: None, process: None });
         self.format(others, None)?;
         self.start_again(others + 1)?;
@@ -304,7 +305,8 @@ impl Kafka {
 
     /// Prepares the brokers after this number of others.
     fn format(&self, others: usize, data: Option<&Data>) -> anyhow::Result<()> {
-        let (storage, settings) = (&self.storage, &Vec::from_iter(self.settings.iter().map(String::as_str)));
+        let storage = &self.storage;
+        let settings = &Vec::from_iter(self.settings.iter().map(String::as_str));
         for broker in self.brokers.iter().skip(others) {
             fs::write(self.properties_of(broker.id), self.properties(broker, settings)?)?;
         }
@@ -313,7 +315,8 @@ impl Kafka {
         }
         let release = settings.iter().find_map(|setting| setting.strip_prefix("release.version="));
         let format = |broker: &Broker| {
-            let (id, data) = (broker.id, self.data_of(broker.id));
+            let id = broker.id;
+            let data = self.data_of(broker.id);
             let kind = (broker.node(settings), broker.controller.is_some(), release);
             format::format(storage, kind, &self.properties_of(id), &data)?;
             let cluster = settings.iter().find_map(|setting| setting.strip_prefix("cluster.id="));
@@ -327,7 +330,9 @@ impl Kafka {
     }
 
     fn properties(&self, broker: &Broker, settings: &[&str]) -> anyhow::Result<String> {
-        let (id, address, data) = (broker.id, broker.address, self.data_of(broker.id));
+        let id = broker.id;
+        let address = broker.address;
+        let data = self.data_of(broker.id);
         let replicas = self.brokers.len().min(3);
         let (role, also) = match broker.controller {
             Some(controller) => ("broker,controller", format!(",CONTROLLER://{controller}")),

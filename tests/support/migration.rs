@@ -94,8 +94,8 @@ impl Clusters {
     /// # Errors
     /// Fails if a broker does not start.
     pub fn start_with(settings: &[&str], of_new: &[&str]) -> anyhow::Result<Option<Self>> {
-        let (old, new) =
-            (Target::start(1, settings, None)?, Target::start(1, &[settings, of_new].concat(), None)?);
+        let old = Target::start(1, settings, None)?;
+        let new = Target::start(1, &[settings, of_new].concat(), None)?;
         let folder = TempDir::new()?;
         Ok(old.zip(new).map(|(old, new)| Self { old, new, folder }))
     }

@@ -40,7 +40,8 @@ pub fn in_lanes(suite: &str, lanes: usize, mut parts: Vec<Part<'_>>) -> anyhow::
         }
         is_selected
     });
-    let (waiting, (report, failures)) = (Mutex::new(parts.into_iter()), mpsc::channel());
+    let waiting = Mutex::new(parts.into_iter());
+    let (report, failures) = mpsc::channel();
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
     let lane = || {
         while let Some(part @ (name, _)) = next() {
@@ -57,8 +58,8 @@ pub fn in_lanes(suite: &str, lanes: usize, mut parts: Vec<Part<'_>>) -> anyhow::
 }
 
 fn timed(suite: &str, (name, work): Part<'_>) -> anyhow::Result<()> {
-    let (began, result) =
-        (Instant::now(), catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(anyhow!("a panic"))));
+    let began = Instant::now();
+    let result = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(anyhow!("a panic")));
     let outcome = result
         .as_ref()
         .map_or_else(|error| format!("failed: {}", crate::shortened(error)), |()| "passed".to_owned());

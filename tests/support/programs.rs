@@ -36,7 +36,8 @@ fn find(folder: &Path, file: &str) -> anyhow::Result<PathBuf> {
     ensure!(program.is_file(), "{} does not exist: build it with `{build}`", program.display());
     let target = folder.parent().unwrap_or(folder);
     if let Some(newer) = newer_source(&program, target)? {
-        let (program, newer) = (program.display(), newer.display());
+        let program = program.display();
+        let newer = newer.display();
         crate::announce(&format!("testing {program} although {newer} is newer: to update it, run `{build}`"));
     }
     Ok(program)
@@ -98,7 +99,8 @@ mod tests {
     #[test]
     fn a_changed_source_file_is_detected() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
-        let (program, source) = (folder.path().join("program"), folder.path().join("source.rs"));
+        let program = folder.path().join("program");
+        let source = folder.path().join("source.rs");
         fs::write(&source, "")?;
         fs::write(&program, "")?;
         fs::write(folder.path().join("program.d"), format!("{}: {}", program.display(), source.display()))?;

@@ -296,7 +296,8 @@ impl Pump {
 
     /// Forwards this number of bytes of a frame, in small parts with a pause before each if a pause is given.
     fn forward(&mut self, frame: &Frame, bytes: usize, pause: Option<Duration>) -> io::Result<()> {
-        let (length, mut left) = (frame.length.len().min(bytes), bytes.saturating_sub(frame.length.len()));
+        let length = frame.length.len().min(bytes);
+        let mut left = bytes.saturating_sub(frame.length.len());
         self.to.write_all(frame.length.get(..length).unwrap_or_default())?;
         let piece = if pause.is_some() { (frame.body / 16).clamp(1, PIECE_BYTES) } else { PIECE_BYTES };
         let mut buffer = vec![0; piece.min(left)];
@@ -425,7 +426,8 @@ mod tests {
         for _ in 0..2 {
             let proxy = Proxy::bind(seed, Faults { count: 60, one_in: 4 })?;
             proxy.forward_to(broker);
-            let (mut random, mut connection) = (Random::new(seed), None);
+            let mut random = Random::new(seed);
+            let mut connection = None;
             let before = *requests.lock().unwrap_or_else(PoisonError::into_inner);
             let mut cuts = 0;
             let mut frames = 0;
@@ -453,7 +455,8 @@ mod tests {
     fn a_proxy_without_a_broker_closes_all_connections() -> anyhow::Result<()> {
         let (broker, _) = echo()?;
         let proxy = Proxy::bind(1, Faults::NONE)?;
-        let (mut random, mut connection) = (Random::new(1), None);
+        let mut random = Random::new(1);
+        let mut connection = None;
         let frame = frame(&mut random)?;
         let mut refused = TcpStream::connect(proxy.address())?;
         ensure!(read(&mut refused).is_err(), "answered without a broker");

@@ -33,7 +33,8 @@ impl Registry {
     /// Fails if it does not answer in time.
     pub fn start() -> anyhow::Result<Option<Self>> {
         let Some(apicurio) = tools::find("apicurio")? else { return Ok(None) };
-        let (python, address) = (tools::find("registry-python")?.context("no Python")?, free_address()?);
+        let python = tools::find("registry-python")?.context("no Python")?;
+        let address = free_address()?;
         let process =
             Command::new(apicurio.program()).arg(address.port().to_string()).stdout(Stdio::null()).spawn()?;
         let url = format!("http://{address}/apis/ccompat/v6");
@@ -56,7 +57,8 @@ impl Registry {
     /// # Errors
     /// Fails if the registry refuses it.
     pub fn register(&self, subject: &str, schema: &str) -> anyhow::Result<u32> {
-        let (mut curl, body) = (Command::new("curl"), json!({ "schema": schema }).to_string());
+        let mut curl = Command::new("curl");
+        let body = json!({ "schema": schema }).to_string();
         curl.args(["-s", "--noproxy", "*", "-H", "Content-Type: application/json", "-d", &body]);
         let response =
             run::run(curl.arg(format!("{}/subjects/{subject}/versions", self.url)), b"")?.success()?;

@@ -34,7 +34,8 @@ impl FetchLoop {
     /// # Errors
     /// Fails if it does not listen.
     pub fn connect(address: SocketAddr, topic: &str, partitions: u32) -> anyhow::Result<Self> {
-        let (stream, topic) = (TcpStream::connect(address)?, TopicName(topic.to_owned().into()));
+        let stream = TcpStream::connect(address)?;
+        let topic = TopicName(topic.to_owned().into());
         stream.set_nodelay(true)?;
         Ok(Self { stream, topic, offsets: vec![0; usize::try_from(partitions)?], frame: Bytes::new() })
     }
@@ -63,8 +64,8 @@ impl FetchLoop {
         ensure!(fetched.error_code == 0, "Fetch answered {}", fetched.error_code);
         for partition in fetched.responses.iter().flat_map(|topic| &topic.partitions) {
             ensure!(partition.error_code == 0, "Fetch answered {}", partition.error_code);
-            let (index, records) =
-                (usize::try_from(partition.partition_index)?, partition.records.as_deref());
+            let index = usize::try_from(partition.partition_index)?;
+            let records = partition.records.as_deref();
             let Some(last) = frames(records.unwrap_or_default()).last() else { continue };
             let next = last.header().and_then(|header| header.next_offset()).context("a damaged batch")?;
             *self.offsets.get_mut(index).context("an unknown partition")? = next;
@@ -112,7 +113,8 @@ impl FetchLoop {
         mut each: impl FnMut(usize, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<Cost> {
         let processor_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime));
-        let (began, before) = (Instant::now(), processor_time()?);
+        let began = Instant::now();
+        let before = processor_time()?;
         while self.records() < i64::from(records) {
             ensure!(
                 began.elapsed() < Duration::from_secs(240),

@@ -192,11 +192,13 @@ impl Differences {
     where
         &'a L: IntoIterator<Item = &'a T>,
     {
-        let (source, copy) = (source.into_iter().collect::<Vec<_>>(), copy.into_iter().collect::<Vec<_>>());
+        let source = source.into_iter().collect::<Vec<_>>();
+        let copy = copy.into_iter().collect::<Vec<_>>();
         let missing = |from: &[&T], other: &[&T]| -> Vec<String> {
             from.iter().filter(|one| !other.contains(one)).map(|one| format!("{one:?}")).collect()
         };
-        let (only_source, only_copy) = (missing(&source, &copy), missing(&copy, &source));
+        let only_source = missing(&source, &copy);
+        let only_copy = missing(&copy, &source);
         self.found.extend(only_source.iter().map(|one| format!("{what}: only the source says {one}")));
         self.found.extend(only_copy.iter().map(|one| format!("{what}: only the copy says {one}")));
     }

@@ -82,9 +82,11 @@ pub fn measure(command: &mut Command) -> anyhow::Result<(Cost, String)> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let began = Instant::now();
     let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
-    let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
+    let stdout = drain(child.stdout.take());
+    let stderr = drain(child.stderr.take());
     let cost = cost_until_end(&child, began)?;
-    let (command, status) = (format!("{command:?}"), child.wait()?);
+    let command = format!("{command:?}");
+    let status = child.wait()?;
     Ok((cost, Output { command, status, stdout: text(stdout), stderr: text(stderr) }.success()?))
 }
 
@@ -108,15 +110,18 @@ pub fn run_within(command: &mut Command, input: &[u8], patience: Duration) -> an
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start {line}"))?;
-    let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
-    let (stdin, input) = (child.stdin.take(), input.to_vec());
+    let stdout = drain(child.stdout.take());
+    let stderr = drain(child.stderr.take());
+    let stdin = child.stdin.take();
+    let input = input.to_vec();
     let writer = thread::spawn(move || {
         // A program may end without reading all of its input.
         let _ = stdin.map(|mut stdin| stdin.write_all(&input));
     });
     let status = wait(&mut child, patience);
     let _ = writer.join();
-    let (stdout, stderr) = (text(stdout), text(stderr));
+    let stdout = text(stdout);
+    let stderr = text(stderr);
     let status = status.with_context(|| format!("{line}\n--- stdout\n{stdout}\n--- stderr\n{stderr}"))?;
     Ok(Output { command: line, status, stdout, stderr })
 }

@@ -66,7 +66,8 @@ impl Script {
     /// # Errors
     /// Fails if the batch is too large.
     pub fn add(&mut self, records: i32, step: i32, producer: Option<i64>) -> anyhow::Result<()> {
-        let (time, deltas) = (self.time()?, (0..records).map(|number| number * step));
+        let time = self.time()?;
+        let deltas = (0..records).map(|number| number * step);
         let texts: Vec<(i32, String)> =
             deltas.map(|delta| (delta, format!("{:0100}", self.next + i64::from(delta)))).collect();
         let offsets = texts.last().map_or(0, |(delta, _)| delta + 1);
@@ -102,8 +103,8 @@ impl Script {
     /// # Errors
     /// Fails if the host refuses them.
     pub fn send(&mut self, host: &Client) -> anyhow::Result<()> {
-        let (tag, batches) =
-            (order(self.sent, (self.start, self.next), 0), std::mem::take(&mut self.batches));
+        let tag = order(self.sent, (self.start, self.next), 0);
+        let batches = std::mem::take(&mut self.batches);
         let response = host.produce((&self.topic, self.index), Some(&tag), &batches)?;
         ensure!(response.error_code == 0, "{}-{}: {response:?}", self.topic, self.index);
         self.sent = (self.next, 0);

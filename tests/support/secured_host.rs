@@ -178,7 +178,8 @@ impl Issuer {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn new(file: &Path) -> anyhow::Result<Self> {
-        let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
+        let random = SystemRandom::new();
+        let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
         let tokens = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| anyhow!("no key"))?;
         let issuer = EcdsaKeyPair::from_pkcs8(algorithm, tokens.as_ref(), &random)
             .map_err(|error| anyhow!("no key: {error}"))?;
@@ -205,7 +206,8 @@ impl Issuer {
 fn keys(public: &[u8]) -> serde_json::Value {
     // The format is followed by two coordinates of 32 bytes.
     let encode = |bytes: Option<&[u8]>| BASE64_URL_SAFE_NO_PAD.encode(bytes.unwrap_or_default());
-    let (x, y) = (encode(public.get(1..33)), encode(public.get(33..65)));
+    let x = encode(public.get(1..33));
+    let y = encode(public.get(33..65));
     json!({ "keys": [{ "kty": "EC", "crv": "P-256", "kid": "one", "alg": "ES256", "use": "sig", "x": x, "y": y }] })
 }
 

@@ -81,7 +81,8 @@ impl Relay {
     /// # Errors
     /// Fails if there is no free port.
     pub fn start(brokers: &[SocketAddr], profile: Profile) -> anyhow::Result<Self> {
-        let (mut listeners, mut fronts) = (Vec::new(), BTreeMap::new());
+        let mut listeners = Vec::new();
+        let mut fronts = BTreeMap::new();
         for broker in brokers {
             let listener = TcpListener::bind("127.0.0.1:0")?;
             fronts.insert(broker.port().into(), listener.local_addr()?);

@@ -124,7 +124,8 @@ impl<'a> BatchBuilder<'a> {
         kind: ControlType,
         coordinator_epoch: i32,
     ) -> Result<Vec<u8>, BuildError> {
-        let (key, value) = (marker_key(kind), marker_value(coordinator_epoch));
+        let key = marker_key(kind);
+        let value = marker_value(coordinator_epoch);
         BatchBuilder::new(base_offset)
             .producer(producer_id, producer_epoch, -1)
             .transactional()
@@ -347,7 +348,8 @@ impl<'a> Record<'a> {
         headers_len: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), BuildError> {
-        let (timestamp_delta, offset_delta) = (self.timestamp_delta, i64::from(self.offset_delta));
+        let timestamp_delta = self.timestamp_delta;
+        let offset_delta = i64::from(self.offset_delta);
         let fields = [
             1,
             varint::len(timestamp_delta),

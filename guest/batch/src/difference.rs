@@ -27,7 +27,8 @@ pub fn first_difference(stored: &[u8], received: &[u8]) -> i64 {
 /// parsed.
 fn first_record(mut stored: Records<'_>, mut received: Records<'_>) -> Option<i32> {
     loop {
-        let (one, other) = (stored.next().transpose().ok()?, received.next().transpose().ok()?);
+        let one = stored.next().transpose().ok()?;
+        let other = received.next().transpose().ok()?;
         if one != other || one.is_none() {
             return one.into_iter().chain(other).map(|record| record.offset_delta).min();
         }

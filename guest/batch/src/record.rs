@@ -288,7 +288,8 @@ impl<'a> Cursor<'a> {
         if let (Some((&byte @ ..0x80, rest)), Some(declared)) =
             (self.rest.split_first(), self.declared.checked_sub(1))
         {
-            (self.rest, self.declared) = (rest, declared);
+            self.rest = rest;
+            self.declared = declared;
             return Ok(varint::of_byte(byte));
         }
         self.long_varint(width, field)
@@ -333,7 +334,8 @@ impl<'a> Cursor<'a> {
         let Some((header, rest, declared)) = short_header(self.rest, self.declared) else {
             return self.any_header();
         };
-        (self.rest, self.declared) = (rest, declared);
+        self.rest = rest;
+        self.declared = declared;
         Ok(header)
     }
 

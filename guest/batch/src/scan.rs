@@ -133,7 +133,8 @@ impl RecordScanner {
                     && self.decoder.is_new()
                     && let Some((_, rest, declared)) = short_header(piece, self.declared)
                 {
-                    (*piece, self.declared) = (rest, declared);
+                    *piece = rest;
+                    self.declared = declared;
                     return self.next_header();
                 }
                 let Some(byte) = self.byte(piece)? else { return Ok(Progress::Hungry) };

@@ -127,7 +127,8 @@ mod tests {
     #[test]
     fn the_first_broken_check_is_named() {
         let good = BatchBuilder::new(3).record(NewRecord::new(0, 1)).build().unwrap();
-        let (len, value) = (good.len(), i32::from(good[11]));
+        let len = good.len();
+        let value = i32::from(good[11]);
         let parse_changed = |at: usize, byte: u8| {
             let mut bytes = good.clone();
             bytes[at] = byte;

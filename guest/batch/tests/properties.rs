@@ -128,7 +128,8 @@ proptest! {
         let plain = records.iter().fold(start, |builder, record| builder.record(record.borrowed())).plain_records();
         let plain = plain.unwrap();
         let count = i32::try_from(records.len()).unwrap();
-        let (mut same, mut changed) = (Vec::new(), Vec::new());
+        let mut same = Vec::new();
+        let mut changed = Vec::new();
         for record in Records::new(&plain, count).map(Result::unwrap) {
             record.write(record.value, |header| header, &mut same).unwrap();
             record.write(value.as_deref(), |header| RecordHeader { value: Some(&other), ..header }, &mut changed).unwrap();

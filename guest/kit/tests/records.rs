@@ -24,7 +24,8 @@ fn batch(data: &[Data]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0);
     for (offset, (key, value, headers)) in (0..).zip(data) {
         let mut record = NewRecord::new(offset, i64::from(offset) * 7);
-        (record.key, record.value) = (key.as_deref(), value.as_deref());
+        record.key = key.as_deref();
+        record.value = value.as_deref();
         for (name, value) in headers {
             record = record.header(name, value.as_deref());
         }

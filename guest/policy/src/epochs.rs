@@ -35,7 +35,8 @@ pub(crate) fn in_range(case: &Case<'_>) -> Result<(), Refusal> {
 /// Checks R28a: the writer copies from the source's current leader, not from one that was replaced (74). Data
 /// read from a replaced leader may have been truncated since.
 pub(crate) fn source_is_current(case: &Case<'_>) -> Result<(), Refusal> {
-    let (shown, epoch) = (case.position.shown_epoch, case.request.source_epoch);
+    let shown = case.position.shown_epoch;
+    let epoch = case.request.source_epoch;
     if epoch < shown {
         return Err(refuse::request(
             Reason::EpochRegressed,

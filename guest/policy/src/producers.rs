@@ -66,7 +66,8 @@ fn repeated(batch: &Batch, known: &ProducerLast, log: &mut dyn Callbacks) -> Opt
     if header.producer_epoch != known.producer_epoch || header.base_sequence == next_sequence(known) {
         return None;
     }
-    let (first, last) = (header.base_sequence, header.last_sequence());
+    let first = header.base_sequence;
+    let last = header.last_sequence();
     let state = log.producer(header.producer_id)?;
     let same_range = |stored: &&verbatim_contract::ProducerBatch| {
         stored.first_sequence == first && stored.last_sequence == last

@@ -125,7 +125,9 @@ impl RisingOffsets {
     pub fn at(&mut self, meta: RecordMeta) {
         let delta = meta.offset_delta;
         if self.fault.is_none() && (i64::from(delta) < self.least || delta > self.most) {
-            let (record, least, most) = (self.record, self.least, i64::from(self.most));
+            let record = self.record;
+            let least = self.least;
+            let most = i64::from(self.most);
             self.fault = Some(Fault::OffsetDelta { record, delta, least, most });
         }
         self.least = i64::from(delta).saturating_add(1);
@@ -174,7 +176,8 @@ impl<'a> Look<'a> {
         let record = self.record;
         self.record = record.saturating_add(1);
         if i64::from(meta.offset_delta) != i64::from(record) {
-            let (delta, place) = (meta.offset_delta, i64::from(record));
+            let delta = meta.offset_delta;
+            let place = i64::from(record);
             self.fault.get_or_insert(Fault::OffsetDelta { record, delta, least: place, most: place });
         }
         if self.case.policy.compacted && meta.key_is_null() {
@@ -186,7 +189,8 @@ impl<'a> Look<'a> {
                 self.judge_timestamp(record, timestamp);
             }
             None => {
-                let (base, delta) = (self.header.base_timestamp, meta.timestamp_delta);
+                let base = self.header.base_timestamp;
+                let delta = meta.timestamp_delta;
                 self.fault.get_or_insert(Fault::TimestampOverflow { record, base, delta });
             }
         }
@@ -208,7 +212,8 @@ impl<'a> Look<'a> {
         let claims_log_time = self.header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         if !self.case.policy.log_append_time && timestamp != NO_TIMESTAMP {
             if !self.range.contains(&timestamp) {
-                let (earliest, latest) = (self.range.start(), self.range.end());
+                let earliest = self.range.start();
+                let latest = self.range.end();
                 self.timestamp = Some(refuse::batch(
                     Reason::Timestamp,
                     0,

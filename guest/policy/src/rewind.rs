@@ -26,7 +26,8 @@ pub(crate) fn is_new(case: &Case<'_>) -> bool {
 /// Returns true if the log already is in the state that a request without batches asks for: it has that end
 /// and latest entry, and stores nothing that the truncation would remove.
 pub(crate) fn is_done(case: &Case<'_>, cut: &CutPreview, log: &mut dyn Callbacks) -> bool {
-    let (position, target) = (case.position, case.declared_end());
+    let position = case.position;
+    let target = case.declared_end();
     let left = epoch_left(cut);
     let declared = case.entries.last().map_or(-1, |entry| entry.epoch);
     case.request.end_to.unwrap_or(target) == position.end
@@ -38,7 +39,8 @@ pub(crate) fn is_done(case: &Case<'_>, cut: &CutPreview, log: &mut dyn Callbacks
 /// Returns true if nothing is stored at or above the truncation's target. Entries without data hide the
 /// entries below them, but a log with the source's latest entry also has the source's batches below it.
 fn holds_no_batch(case: &Case<'_>, cut: &CutPreview, log: &mut dyn Callbacks) -> bool {
-    let (end, target) = (case.position.end, case.declared_end());
+    let end = case.position.end;
+    let target = case.declared_end();
     if target == end || cut.highest_epoch_cut.is_none() {
         return true;
     }

@@ -75,7 +75,8 @@ fn lies_behind_cut(case: &Case<'_>) -> bool {
 
 /// Checks R22: the log ends at the expected offset, under the epoch that the source has there (1).
 pub(crate) fn position_matches(case: &Case<'_>, base_state: &BaseState) -> Result<(), Refusal> {
-    let (end, expected_end) = (case.position.end, case.request.expected_end);
+    let end = case.position.end;
+    let expected_end = case.request.expected_end;
     if expected_end != end {
         return Err(refuse::request(
             Reason::PositionMismatch,
@@ -83,7 +84,8 @@ pub(crate) fn position_matches(case: &Case<'_>, base_state: &BaseState) -> Resul
             format_args!("the log ends at {end}, expected end=`{expected_end}`"),
         ));
     }
-    let (before, declared) = (base_state.epoch_before, case.request.epoch_before);
+    let before = base_state.epoch_before;
+    let declared = case.request.epoch_before;
     if !epoch_before_matches(case, before) {
         return Err(refuse::request(
             Reason::PositionMismatch,

@@ -42,7 +42,8 @@ pub(crate) enum Redacted {
 /// Refuses records that break R14 or are not a transaction marker.
 pub(crate) fn validate_marker(index: u32, batch: &Batch, plain: &[u8]) -> Result<(), Refusal> {
     let count = batch.header.record_count;
-    let (mut offsets, mut is_marker) = (RisingOffsets::new(batch), count == 1);
+    let mut offsets = RisingOffsets::new(batch);
+    let mut is_marker = count == 1;
     for record in Records::new(plain, count) {
         let record = record.map_err(|error| malformed_records(index, Fault::Malformed(error)))?;
         offsets.at(record.meta());
@@ -298,7 +299,8 @@ fn refusal((index, batch): (u32, &Batch), record: &Record<'_>, why: Unfit) -> Re
     match why {
         Unfit::TooLarge => too_large(index),
         Unfit::NotJson => {
-            let (base, delta) = (batch.header.base_offset, record.offset_delta);
+            let base = batch.header.base_offset;
+            let delta = record.offset_delta;
             let expectation = format!(
                 "batch {index}: if fields are redacted, a value must be JSON with at most {DEPTH_MAX} \
                  levels, unless the topic has {INVALID_JSON}=mask or, except at a gateway, drop; both lose the whole \

@@ -54,7 +54,8 @@ impl Names {
 
     fn insert(&mut self, range: Range<u32>) {
         let name = self.name(&range);
-        let (bit, free) = (length_bit(name), self.probe(name).last());
+        let bit = length_bit(name);
+        let free = self.probe(name).last();
         let free = free.map_or_else(|| self.first(name), |place| self.after(place));
         self.lengths |= bit;
         if let Some(place) = self.places.get_mut(free) {

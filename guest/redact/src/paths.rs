@@ -46,7 +46,8 @@ struct Member {
 
 impl Paths {
     pub(crate) fn new(paths: Vec<Path>) -> Self {
-        let (mut root, mut anywhere) = (Node::default(), Node::default());
+        let mut root = Node::default();
+        let mut anywhere = Node::default();
         for path in paths {
             let field = match path {
                 Path::Steps(steps) => steps.into_iter().fold(&mut root, Node::behind),

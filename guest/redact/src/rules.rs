@@ -204,7 +204,8 @@ impl Selection {
             let key = format!("{prefix}.{what}");
             value(&key).map_or(Ok(Names::default()), |value| plain_names(&key, value))
         };
-        let (keys, headers) = (named("keys")?, named("headers")?);
+        let keys = named("keys")?;
+        let headers = named("headers")?;
         let key = format!("{prefix}.json");
         let json = value(&key).map_or(Ok(Paths::default()), |value| paths(&key, &value))?;
         Ok(Self { keys, headers, json })

@@ -19,7 +19,8 @@ fn main() -> Outcome<()> {
     let [rule, schema, value] = arguments.as_slice() else {
         return Err("usage: native json-schema|avro SCHEMA_FILE VALUE_FILE".into());
     };
-    let (schema, value) = (fs::read_to_string(schema)?, fs::read(value)?);
+    let schema = fs::read_to_string(schema)?;
+    let value = fs::read(value)?;
     let seconds = match (rule.as_str(), value.as_slice()) {
         ("json-schema", _) => {
             let config = json_schema::configure(Keys::from([("schema".to_owned(), schema)]))?;
@@ -48,7 +49,8 @@ fn seconds_per_gb(value: &[u8], judge: impl Fn(Record) -> Verdict) -> Outcome<f6
         }
     };
     accept()?;
-    let (start, mut bytes) = (processor_time()?, 0.0);
+    let start = processor_time()?;
+    let mut bytes = 0.0;
     while processor_time()? - start < MEASURED {
         (0..1_000).try_for_each(|_| accept())?;
         bytes += 1_000.0 * value.len() as f64;

@@ -34,7 +34,8 @@ impl<K: Clone + Ord, V> Cache<K, V> {
     }
 
     pub(crate) fn insert(&self, key: K, value: V, weight: usize) -> Arc<V> {
-        let (mut entries, value) = (self.entries.borrow_mut(), Arc::new(value));
+        let mut entries = self.entries.borrow_mut();
+        let value = Arc::new(value);
         let weight = weight + self.max_weight / MAX_ENTRIES;
         let mut total = self.weight.get() + weight - entries.remove(&key).map_or(0, |entry| entry.weight);
         while total > self.max_weight
@@ -65,7 +66,8 @@ impl<K: Ord, V: Clone, const MAX: usize> Answers<K, V, MAX> {
         if let Some(answer) = self.0.borrow().get(&question) {
             return answer.clone();
         }
-        let (answer, mut all) = (ask(), self.0.borrow_mut());
+        let answer = ask();
+        let mut all = self.0.borrow_mut();
         if all.len() >= MAX {
             all.clear();
         }

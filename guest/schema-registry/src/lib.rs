@@ -44,7 +44,8 @@ pub struct Config {
 /// Reads the keys of a topic. The host calls it before each request.
 pub fn configure(mut keys: Keys) -> Result<Config, String> {
     let mut strategy = |key| keys.remove(key).map(|class| Strategy::new(key, &class)).transpose();
-    let (key, value) = (strategy(KEY_STRATEGY)?, strategy(VALUE_STRATEGY)?);
+    let key = strategy(KEY_STRATEGY)?;
+    let value = strategy(VALUE_STRATEGY)?;
     let mut is_default = |key, default: &str, other: &str| match keys.remove(key) {
         Some(value) if value == other => Ok(false),
         Some(value) if value != default => {

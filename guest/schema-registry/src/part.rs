@@ -140,7 +140,8 @@ impl Part {
     }
 
     fn validate(&self, frame: Frame<'_>, record: &Record) -> Checked<Failure> {
-        let (id, reads_data) = (frame.id, self.checks.data || self.masks.is_some());
+        let id = frame.id;
+        let reads_data = self.checks.data || self.masks.is_some();
         if reads_data && frame.payload.len() > MAX_BYTES {
             return Err(format!("has more than {MAX_BYTES} bytes").into());
         }

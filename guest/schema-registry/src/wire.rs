@@ -113,7 +113,8 @@ impl<'a> Reader<'a> {
     }
 
     fn long_varint(&mut self) -> Result<u64, Fault> {
-        let (mut value, mut shift) = (0, 0);
+        let mut value = 0;
+        let mut shift = 0;
         loop {
             let &byte = self.0.split_off_first().ok_or_else(|| Fault::new(TRUNCATED))?;
             require(shift < 63 || byte <= 1, "an integer has more than 64 bits")?;

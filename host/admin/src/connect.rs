@@ -104,7 +104,8 @@ impl Bootstrap {
     pub fn cluster(&self) -> ClusterConfig {
         let mut cluster = ClusterConfig::new(self.addresses());
         CLIENT_ID.clone_into(&mut cluster.client.client_id);
-        (cluster.client.connect_max, cluster.client.security) = (CONNECT_MAX, self.security.clone());
+        cluster.client.connect_max = CONNECT_MAX;
+        cluster.client.security = self.security.clone();
         cluster
     }
 
@@ -132,7 +133,8 @@ async fn connect_any(
 ) -> anyhow::Result<Connection> {
     let config =
         ClientConfig { connect_max: CONNECT_MAX, security: security.clone(), ..ClientConfig::default() };
-    let (mut trying, mut failures) = (JoinSet::new(), Vec::new());
+    let mut trying = JoinSet::new();
+    let mut failures = Vec::new();
     loop {
         let next = untried.next();
         let has_next = next.is_some();
@@ -226,7 +228,8 @@ pub(crate) async fn connect_listed(
 
 /// Returns HOST:PORT of a broker that Metadata lists.
 pub(crate) fn address_of(broker: &MetadataResponseBroker) -> String {
-    let (host, port) = (broker.host.as_str(), broker.port);
+    let host = broker.host.as_str();
+    let port = broker.port;
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

@@ -98,9 +98,11 @@ impl ElectionOptions {
         status: &Status,
         elections: &mut Elections,
     ) -> anyhow::Result<()> {
-        let (mut due, mut orders) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut orders = Vec::new();
         for copy in status.copies.iter().filter(|copy| copy.leader < 0) {
-            let (place, election) = ((copy.topic.clone(), copy.partition), self.plan(copy));
+            let place = (copy.topic.clone(), copy.partition);
+            let election = self.plan(copy);
             if election.result == POSSIBLE {
                 orders.extend(order(copy, status).map(|order| (place.clone(), order)));
                 due.push(place.clone());
@@ -146,12 +148,15 @@ impl ElectionOptions {
 impl Election {
     fn led_by(&mut self, leader: i32) {
         let replica = self.replicas.iter().find(|replica| replica.broker == leader);
-        (self.leader, self.lost_from) = (leader, replica.and_then(ReplicaStatus::copied_end));
+        self.leader = leader;
+        self.lost_from = replica.and_then(ReplicaStatus::copied_end);
     }
 
     fn refuse(&mut self, reason: &str) {
-        (self.leader, self.lost_from, self.result, self.reason) =
-            (-1, None, REFUSED, Some(reason.to_owned()));
+        self.leader = -1;
+        self.lost_from = None;
+        self.result = REFUSED;
+        self.reason = Some(reason.to_owned());
     }
 }
 
@@ -176,7 +181,8 @@ fn select(
 fn order(copy: &CopyStatus, status: &Status) -> Option<Vec<i32>> {
     let is_fenced =
         |node| status.brokers.iter().all(|broker| broker.id != node || broker.state == State::Fenced);
-    let (ranking, first) = (copy.ranking(), copy.replicas.iter().find(|replica| !is_fenced(replica.broker))?);
+    let ranking = copy.ranking();
+    let first = copy.replicas.iter().find(|replica| !is_fenced(replica.broker))?;
     if ranking.first()?.broker == first.broker && !first.is_host {
         return None;
     }

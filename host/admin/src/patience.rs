@@ -60,7 +60,8 @@ pub async fn patiently<T>(
     mut work: impl AsyncFnMut(&Connection) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let first = connect(bootstrap).await?;
-    let (mut result, mut waiting) = (work(&first).await, Waiting::default());
+    let mut result = work(&first).await;
+    let mut waiting = Waiting::default();
     while is_in_cluster(&first) {
         match result {
             Ok(done) => return Ok(done),

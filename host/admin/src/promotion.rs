@@ -52,7 +52,8 @@ pub struct PromoteOptions {
 impl PromoteOptions {
     /// Returns the defaults: no risks, and a source that has been quiet for five seconds.
     pub fn new(selection: Selection) -> Self {
-        let (quiet, accepted) = (Duration::from_secs(5), Accepted::default());
+        let quiet = Duration::from_secs(5);
+        let accepted = Accepted::default();
         Self { selection, dry_run: false, waits: false, quiet, accepted, source: None }
     }
 }

@@ -27,7 +27,8 @@ pub use replay::{Replayed, check_replay, replay};
 pub async fn save(finder: &Finder, stranded: &mut [Stranded], file: Option<&Path>) -> anyhow::Result<()> {
     let mut saving = file.filter(|_| !stranded.is_empty()).map(Saving::open).transpose()?;
     for one in stranded {
-        let (topic, partition) = (one.topic.clone(), one.partition);
+        let topic = one.topic.clone();
+        let partition = one.partition;
         let mut each = |record: StrandedRecord<'_>| match &mut saving {
             Some(saving) => {
                 saving.add(&Line::of(&topic, partition, &record)).map_err(|error| format!("{error:#}"))

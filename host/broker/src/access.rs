@@ -71,7 +71,8 @@ impl Access {
     /// Returns true if the client may write to any topic, which need not exist.
     pub(crate) fn may_write_anywhere(&self) -> bool {
         self.0.as_ref().is_none_or(|limited| {
-            let (client, otherwise) = (limited.client(), limited.without_acls);
+            let client = limited.client();
+            let otherwise = limited.without_acls;
             limited.acls.permit_any(client, Operation::Write, Resource::Topic, otherwise)
         })
     }
@@ -127,7 +128,8 @@ impl Access {
         let Some(limited) = self.0.as_ref().filter(|_| !self.may(operation, resource, name)) else {
             return Ok(());
         };
-        let (principal, address) = (&limited.principal, limited.address);
+        let principal = &limited.principal;
+        let address = limited.address;
         tracing::debug!(%principal, %address, ?operation, ?resource, name, "operation denied");
         let text = format!("{principal} needs the permission {operation:?} for {resource:?} `{name}`");
         Err(ApiError::new(code, text))

@@ -311,7 +311,8 @@ fn decide<'a>(
     operation: Operation,
     otherwise: bool,
 ) -> bool {
-    let (mut is_listed, mut is_allowed) = (false, false);
+    let mut is_listed = false;
+    let mut is_allowed = false;
     for entry in entries {
         is_listed = true;
         if entry.is_about(client) && entry.covers(operation) {

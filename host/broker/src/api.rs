@@ -82,7 +82,8 @@ pub(crate) struct Apis(pub(crate) Arc<Host>);
 
 impl Service for Apis {
     async fn admit(&self, context: RequestContext, request: Request) -> ReplyFuture {
-        let (watch, asked) = (Watch::begin(request.key()), Asked::new(&context));
+        let watch = Watch::begin(request.key());
+        let asked = Asked::new(&context);
         let reply = admit(Arc::clone(&self.0), context, request).await;
         watch.over(&self.0.counters, asked.located(&self.0, reply))
     }
@@ -107,7 +108,8 @@ impl Service for Apis {
 }
 
 async fn admit(host: Arc<Host>, context: RequestContext, request: Request) -> ReplyFuture {
-    let (version, access) = (context.head.version, host.access(&context.principal, context.peer));
+    let version = context.head.version;
+    let access = host.access(&context.principal, context.peer);
     let request = match &host.cluster {
         None => request,
         Some(cluster) if from_image::is_outdated(cluster, request.key()).await => {

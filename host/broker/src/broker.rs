@@ -146,7 +146,9 @@ impl Broker {
         })?;
         let (counters, appenders, mut threads) = start_threads(&config, &judges, cluster.as_deref(), &io)?;
         threads.push(offset_store);
-        let (config, catalogue, groups) = (Arc::new(config), catalogue, Arc::new(groups));
+        let config = Arc::new(config);
+        let catalogue = catalogue;
+        let groups = Arc::new(groups);
         let images = cluster.as_ref().map(|cluster| cluster.member.images());
         let partitions = Arc::new(Partitions::new(folder, io, appenders, images));
         let topics = Topics::new(
@@ -314,7 +316,8 @@ async fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
         // The host is still fenced, so that it leads no copy before it has the deployed modules.
-        let (judges, topics) = (Arc::clone(&host.topics.judges), Arc::clone(&host.topics));
+        let judges = Arc::clone(&host.topics.judges);
+        let topics = Arc::clone(&host.topics);
         let changing = Box::new(move || topics.locks.frozen(|changing| changing));
         upkeep.spawn(
             Loader::start(Arc::clone(cluster), Arc::clone(&host.catalogue), judges, changing).await.run(),
@@ -324,7 +327,8 @@ async fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
         upkeep.spawn(Arc::new(reconciler).run());
         let member = Arc::clone(&cluster.member);
         upkeep.spawn(cluster::follow_security(member, Arc::clone(&host.catalogue)));
-        let (catalogue, partitions) = (Arc::clone(&host.catalogue), Arc::clone(&host.partitions));
+        let catalogue = Arc::clone(&host.catalogue);
+        let partitions = Arc::clone(&host.partitions);
         upkeep.spawn(Arc::new(Follower::new(Arc::clone(cluster), catalogue, partitions)).run());
     }
     upkeep.spawn(expire_producers_periodically(Arc::downgrade(host)));

@@ -135,7 +135,8 @@ impl Snapshot {
             let each = values.iter().map(|(name, value)| name.len().saturating_add(value.len()));
             each.fold(0, usize::saturating_add)
         };
-        let (before, after) = (bytes(before), bytes(after));
+        let before = bytes(before);
+        let after = bytes(after);
         let all = self.topics.values().map(|topic| bytes(&topic.values)).fold(0, usize::saturating_add);
         let total = all.saturating_sub(before).saturating_add(after);
         if after <= before || total <= PROPERTIES_BYTES_MAX {
@@ -216,7 +217,8 @@ impl Catalogue {
     /// Applies the ACLs, users and quotas of a cluster. They are not stored, so a failed disk cannot keep revoked rights in force.
     pub(crate) fn adopt(&self, acls: Acls, users: Users, quotas: Rates) {
         let _guard = lock(&self.write);
-        let (acls, users) = (Arc::new(acls), Arc::new(users));
+        let acls = Arc::new(acls);
+        let users = Arc::new(users);
         self.current.store(Arc::new(Snapshot {
             acls,
             users,

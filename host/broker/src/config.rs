@@ -260,14 +260,15 @@ impl Limits {
         if let Some((field, count)) = counts.into_iter().find(|(_, count)| *count == 0) {
             return Err(ConfigError::new(field, count, "1 or more"));
         }
-        let (shortest, longest) = (self.group_session_ms_min, self.group_session_ms_max);
+        let shortest = self.group_session_ms_min;
+        let longest = self.group_session_ms_max;
         if longest < shortest {
             let expected = format!("at least group_session_ms_min, {shortest}");
             return Err(ConfigError::new("group_session_ms_max", longest, expected));
         }
         if self.group_offset_metadata_bytes_max > METADATA_BYTES_MAX {
-            let (bytes, expected) =
-                (self.group_offset_metadata_bytes_max, format!("at most {METADATA_BYTES_MAX}"));
+            let bytes = self.group_offset_metadata_bytes_max;
+            let expected = format!("at most {METADATA_BYTES_MAX}");
             return Err(ConfigError::new("group_offset_metadata_bytes_max", bytes, expected));
         }
         self.server().check()

@@ -171,7 +171,8 @@ pub(crate) fn read(
     if let Some(diverging) = replica::overlap(ask, &fetched.bytes) {
         return Ok(Part { diverging: Some(diverging), ..Part::empty(fetched.view, ask) });
     }
-    let (mut end, mut zstd) = (ask.offset, false);
+    let mut end = ask.offset;
+    let mut zstd = false;
     let mut bytes = fetched.bytes;
     for frame in frames(&bytes.clone()) {
         let Some(header) = frame.header() else { continue };

@@ -255,10 +255,12 @@ impl Groups {
 
 /// Returns the function that stores generations and reports the results to the groups.
 fn keep(offset_store: &OffsetStore, runner: &Weak<Runner>) -> Keep {
-    let (take, runner) = (offset_store.submitter(), Weak::clone(runner));
+    let take = offset_store.submitter();
+    let runner = Weak::clone(runner);
     Box::new(move |group, ticket, generation| {
         let change = Change::Generation { group: group.to_string(), generation };
-        let (runner, group) = (Weak::clone(&runner), Arc::clone(group));
+        let runner = Weak::clone(&runner);
+        let group = Arc::clone(group);
         let done = move |outcome: Result<(), ApiError>| {
             // If the groups no longer exist, no clients are waiting.
             runner.upgrade().into_iter().for_each(|runner| runner.kept(&group, (ticket, outcome.is_ok())));

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn clients_and_directions_are_measured_separately() {
-        let (meters, mut rates) = (Meters::new(), Rates::default());
+        let meters = Meters::new();
+        let mut rates = Rates::default();
         rates.set(&entity(None), Direction::Write, Some(1_000));
         rates.set(&entity(None), Direction::Read, Some(1_000));
         assert!(meters.wrote(&rates, client("a"), 100_000) > 0);
@@ -136,7 +137,8 @@ mod tests {
 
     #[test]
     fn records_above_the_quota_are_withheld_except_for_the_first_response() {
-        let (meters, mut rates) = (Meters::new(), Rates::default());
+        let meters = Meters::new();
+        let mut rates = Rates::default();
         rates.set(&entity(Some("a")), Direction::Read, Some(1_000));
         assert_eq!(Meters::readable(&rates, client("a")), Some(10_000));
         assert_eq!(Meters::readable(&rates, client("b")), None);
@@ -150,7 +152,8 @@ mod tests {
 
     #[test]
     fn the_number_of_measured_clients_is_limited() {
-        let (meters, mut rates) = (Meters::new(), Rates::default());
+        let meters = Meters::new();
+        let mut rates = Rates::default();
         rates.set(&entity(None), Direction::Write, Some(1));
         for number in 0..2 * METERS_MAX {
             meters.wrote(&rates, client(&number.to_string()), 1_000);

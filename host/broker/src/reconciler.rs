@@ -76,8 +76,11 @@ impl Reconciler {
     }
 
     async fn reconcile(self: &Arc<Self>) {
-        let (mut images, mut schedule) = (self.cluster.member.images(), Schedule::new(Instant::now()));
-        let (mut running, mut reported, mut brokers) = (JoinSet::new(), BTreeSet::new(), Vec::new());
+        let mut images = self.cluster.member.images();
+        let mut schedule = Schedule::new(Instant::now());
+        let mut running = JoinSet::new();
+        let mut reported = BTreeSet::new();
+        let mut brokers = Vec::new();
         loop {
             images.mark_unchanged();
             let facts = self.facts();
@@ -150,7 +153,8 @@ impl Reconciler {
             reasons.entry(text).or_default().push(facts.name_of(topic));
         }
         for (reason, topics) in reasons {
-            let (step, topics) = (batch.kind.name, first_of(&topics, topics.len()));
+            let step = batch.kind.name;
+            let topics = first_of(&topics, topics.len());
             if batch.kind.may_wait {
                 tracing::debug!(step, topics, reason, "a step must wait");
             } else {

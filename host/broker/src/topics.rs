@@ -138,7 +138,8 @@ impl Topics {
             }
             return Err(error);
         }
-        let (partitions, exact) = (topic.partitions, topic.config.exact);
+        let partitions = topic.partitions;
+        let exact = topic.config.exact;
         tracing::info!(topic = topic.name, partitions, exact, "topic created");
         Ok(topic)
     }
@@ -165,7 +166,8 @@ impl Topics {
     async fn open_new(&self, topics: &[Arc<Topic>]) -> Vec<Result<(), ApiError>> {
         let opened = async {
             self.put_all(topics.iter().map(|topic| Topic { state: State::Creating, ..Topic::clone(topic) }))?;
-            let (together, mut opened) = (self.partitions.together(), Vec::new());
+            let together = self.partitions.together();
+            let mut opened = Vec::new();
             for topic in topics {
                 opened.push(
                     self.partitions.open_together(topic, 0..topic.partitions, Folder::New, &together).await,
@@ -306,7 +308,8 @@ impl Topics {
     pub(crate) async fn remove_all(&self, topics: &[Arc<Topic>]) -> Vec<Result<(), ApiError>> {
         let removed = async {
             self.put_all(topics.iter().map(|topic| Topic { state: State::Deleting, ..Topic::clone(topic) }))?;
-            let (mut results, mut gone) = (Vec::new(), BTreeMap::new());
+            let mut results = Vec::new();
+            let mut gone = BTreeMap::new();
             for topic in topics {
                 let removed = self.partitions.remove_partitions(topic, 0..topic.partitions).await;
                 gone.extend(removed.is_ok().then_some((topic.name.as_str(), topic)));

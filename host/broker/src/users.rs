@@ -68,8 +68,10 @@ impl Users {
             let read = || {
                 let mechanism = ScramMechanism::ALL.into_iter().find(|one| one.name() == user.mechanism)?;
                 let bytes = |text: &str| BASE64_STANDARD.decode(text).ok();
-                let (salt, iterations) = (bytes(&user.salt)?, user.iterations);
-                let (stored_key, server_key) = (bytes(&user.stored_key)?, bytes(&user.server_key)?);
+                let salt = bytes(&user.salt)?;
+                let iterations = user.iterations;
+                let stored_key = bytes(&user.stored_key)?;
+                let server_key = bytes(&user.server_key)?;
                 Some((mechanism, ScramKeys { iterations, salt, stored_key, server_key }))
             };
             let (mechanism, keys) = read().ok_or_else(|| user.name.clone())?;

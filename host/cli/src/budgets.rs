@@ -88,7 +88,8 @@ impl Budgets {
             ));
         }
         let memory = bytes("module-compile-memory", self.module_compile_memory, COMPILE_BYTES)?;
-        let (seconds, memory_bytes) = (time.as_secs(), u64::try_from(memory).unwrap_or(u64::MAX));
+        let seconds = time.as_secs();
+        let memory_bytes = u64::try_from(memory).unwrap_or(u64::MAX);
         let mut config = ModulesConfig::default();
         config.data = data.map(Path::to_owned);
         config.compiler =

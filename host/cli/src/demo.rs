@@ -138,7 +138,8 @@ fn reader(broker: &Broker) -> Reader {
 /// Reads the first records of each partition, and returns them with the resulting positions.
 async fn read_at_the_source(source: &Broker) -> anyhow::Result<(BTreeMap<Partition, Position>, Vec<Record>)> {
     let mut reader = reader(source);
-    let (mut positions, mut records) = (BTreeMap::new(), Vec::new());
+    let mut positions = BTreeMap::new();
+    let mut records = Vec::new();
     for index in 0..source::PARTITIONS {
         let partition = Partition { topic: TOPIC.to_owned(), index };
         reader.assign(&partition, Seek::Beginning);
@@ -182,7 +183,8 @@ fn seams(
         let of = |records: &[Record]| -> Vec<Record> {
             records.iter().filter(|record| *record.partition == *partition).cloned().collect()
         };
-        let (before, behind) = (of(before), of(behind));
+        let before = of(before);
+        let behind = of(behind);
         let offsets: Vec<i64> = before.iter().chain(&behind).map(|record| record.offset).collect();
         ensure!(offsets.is_sorted_by(|a, b| a < b), "{partition}: {offsets:?}");
         rows.push(vec![partition.to_string(), shown(before.last()), shown(behind.first())]);

@@ -158,8 +158,9 @@ async fn serve(
         started = starting => started.context("cannot start the gateway")?,
         _ = signals.next() => return Ok(()),
     };
-    let (listen, metrics_listen, brokers) =
-        (gateway.local_addr(), gateway.metrics_addr(), BTreeMap::from_iter(gateway.ports()));
+    let listen = gateway.local_addr();
+    let metrics_listen = gateway.metrics_addr();
+    let brokers = BTreeMap::from_iter(gateway.ports());
     let served = async {
         let handler =
             operations::of_gateway(modules, gateway.topics(), gateway.configs(), gateway.readiness());

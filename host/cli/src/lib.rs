@@ -287,8 +287,8 @@ mod tests {
         let mut checked = 0;
         for table in ["serve", "gateway", "mirror", "verify"] {
             for argument in command.find_subcommand(table).unwrap().get_arguments() {
-                let (key, kind) =
-                    (argument.get_long().unwrap(), argument.get_value_names().unwrap_or_default());
+                let key = argument.get_long().unwrap();
+                let kind = argument.get_value_names().unwrap_or_default();
                 let (text, shown) = match kind.first().map_or("", |kind| kind.as_str()) {
                     "BYTES" => ("1.5MB", "1500000"),
                     "MS" => ("1h", "3600000"),

@@ -76,8 +76,10 @@ impl Repair {
 impl<'a> Line<'a> {
     fn new(finding: &'a Finding) -> Self {
         let file = finding.file.file_name().map(|name| name.to_string_lossy().into_owned());
-        let (position, removed_bytes) = (finding.position, finding.removed);
-        let (lost_bytes, detail) = (finding.lost, finding.detail.as_str());
+        let position = finding.position;
+        let removed_bytes = finding.removed;
+        let lost_bytes = finding.lost;
+        let detail = finding.detail.as_str();
         Self { file: file.unwrap_or_default(), position, removed_bytes, lost_bytes, detail }
     }
 
@@ -97,7 +99,8 @@ impl Summary {
         }
         let verb = if self.applied { "repaired" } else { "damaged" };
         let rest = if self.applied { "were removed" } else { "would be removed" };
-        let (damaged, removed) = (self.damaged, self.removed_bytes);
+        let damaged = self.damaged;
+        let removed = self.removed_bytes;
         let mut lines =
             vec![format!("{verb} places: {damaged}; {removed} bytes {rest}, all other batches are kept")];
         if self.lost_bytes > 0 {

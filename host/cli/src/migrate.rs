@@ -67,7 +67,8 @@ struct Terminal {
 
 impl Migrate {
     pub(super) fn run(self, target: GlobalOptions<'_>, output: Output) -> anyhow::Result<()> {
-        let (mut config, metrics) = (self.options.config(target)?, self.options.metrics()?);
+        let mut config = self.options.config(target)?;
+        let metrics = self.options.metrics()?;
         config.accepts_standby = self.keep_standby;
         raise_open_files();
         let _watch = suspension::watch(Then::End, self.dry_run)?;
@@ -198,10 +199,13 @@ impl Terminal {
 
     /// Shows the progress of a migration, and passes on signals and the operator's confirmation.
     async fn follow(&mut self, migration: &Migration, plan: Plan, role: Role) -> anyhow::Result<Report> {
-        let (mut progress, mut responses) =
-            (Progress::new(self.output, role, &plan), (role == Role::Asking).then(responses));
-        let (mut run, mut status, mut ticks) = (migration.run(plan), migration.status(), every(INTERVAL));
-        let (mut is_stopping, mut phase) = (false, Phase::Checking);
+        let mut progress = Progress::new(self.output, role, &plan);
+        let mut responses = (role == Role::Asking).then(responses);
+        let mut run = migration.run(plan);
+        let mut status = migration.status();
+        let mut ticks = every(INTERVAL);
+        let mut is_stopping = false;
+        let mut phase = Phase::Checking;
         loop {
             let signal = async {
                 if is_stopping { another(&mut self.signals).await } else { self.signals.next().await }

@@ -127,13 +127,15 @@ async fn copy(settings: Settings, modules: Option<Arc<Modules>>, output: Output)
         ),
         None => None,
     };
-    let (once, is_direct) = (settings.config.once, settings.config.target_config.direct().is_some());
+    let once = settings.config.once;
+    let is_direct = settings.config.target_config.direct().is_some();
     let target = Bootstrap::of(&settings.config.target, Side::TARGET);
     let mut mirror = library::Mirror::start(settings.config);
     let measured = endpoint.is_some().then_some(&*figures);
     let is_interrupted = follow(&mut mirror, &mut *view, interval, measured, &mut signals).await?;
     let ended = mirror.ended().await;
-    let (snapshot, inventory) = (mirror.snapshot(), mirror.inventory());
+    let snapshot = mirror.snapshot();
+    let inventory = mirror.inventory();
     // Other errors end a mirror before it has anything to show.
     if matches!(ended, Ok(_) | Err(MirrorError::Security { .. }))
         && (ended.is_ok() || !snapshot.partitions.is_empty())
@@ -170,7 +172,8 @@ async fn follow(
     figures: Option<&MirrorMetrics>,
     signals: &mut Signals,
 ) -> anyhow::Result<bool> {
-    let (mut updates, mut measures) = (every(interval), every(MEASURE_INTERVAL));
+    let mut updates = every(interval);
+    let mut measures = every(MEASURE_INTERVAL);
     updates.reset();
     loop {
         tokio::select! {

@@ -77,7 +77,8 @@ impl Promote {
         let mut options =
             PromoteOptions::new(Selection::new(&given, &patterns(PLACE, "exclude", &self.exclude)?));
         options.source = self.source.config(bootstrap)?;
-        (options.dry_run, options.quiet) = (self.dry_run, self.quiet_ms.duration());
+        options.dry_run = self.dry_run;
+        options.quiet = self.quiet_ms.duration();
         options.waits = self.open_transactions == OpenTransactions::Wait;
         options.accepted.aborts = self.open_transactions == OpenTransactions::Abort;
         options.accepted.missing_records = self.force || self.allow_missing_records;
@@ -124,8 +125,8 @@ impl SourceOptions {
             }
         };
         let mut config = MirrorConfig::new(source.cluster(), bootstrap.cluster());
-        (config.groups, config.rename) =
-            (patterns(PLACE, "groups", &self.groups)?, renames(PLACE, &self.rename)?);
+        config.groups = patterns(PLACE, "groups", &self.groups)?;
+        config.rename = renames(PLACE, &self.rename)?;
         Ok(Some(config))
     }
 }

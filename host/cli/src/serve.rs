@@ -77,7 +77,8 @@ impl Serve {
         named.extend(self.module.into_iter().flatten());
         let allows_plaintext = options.allow_plaintext;
         let tables = std::mem::take(&mut options.mirror);
-        let (remote, registry_config) = (options.remote()?, options.registry_config.take());
+        let remote = options.remote()?;
+        let registry_config = options.registry_config.take();
         let config = options.config()?;
         let addresses: Vec<SocketAddr> = config.listen.iter().map(|listener| listener.address).collect();
         let is_secured = config
@@ -161,7 +162,8 @@ async fn serve(
         version: module.module().inspect().description.version.clone(),
         sha256: module.digest().to_string(),
     });
-    let (data, started) = (config.data.clone(), started.collect());
+    let data = config.data.clone();
+    let started = started.collect();
     let advertise = config.listen.first().and_then(|first| first.advertise.clone());
     let connections_max = config.limits.connections_max;
     let broker = tokio::select! {

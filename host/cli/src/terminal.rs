@@ -273,10 +273,12 @@ pub(super) fn cut(text: &str, columns: usize) -> String {
     if width(text) <= columns {
         return text.to_owned();
     }
-    let (mut beginning, mut left) = (String::new(), columns.saturating_sub(1));
+    let mut beginning = String::new();
+    let mut left = columns.saturating_sub(1);
     for char in text.chars() {
         let Some(rest) = left.checked_sub(width(char.encode_utf8(&mut [0; 4]))) else { break };
-        (left, beginning) = (rest, beginning + char.encode_utf8(&mut [0; 4]));
+        left = rest;
+        beginning = beginning + char.encode_utf8(&mut [0; 4]);
     }
     if columns > 0 { beginning + "\u{2026}" } else { beginning }
 }

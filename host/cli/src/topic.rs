@@ -182,7 +182,8 @@ async fn list(broker: &Connection, output: Output) -> anyhow::Result<()> {
 
 async fn check_deletion(broker: &Connection, name: &str, output: Output) -> anyhow::Result<()> {
     let topic = topics::check_deletion(broker, name).await?;
-    let (id, partitions) = (format_topic_id(topic.topic_id), topic.partitions.len());
+    let id = format_topic_id(topic.topic_id);
+    let partitions = topic.partitions.len();
     output.write("deleted", &serde_json::json!({ "name": name, "deleted": false }), || {
         format!("would delete topic {name}, id {id}, partitions {partitions}")
     })

@@ -89,7 +89,8 @@ pub(super) fn patterns(place: &str, field: &str, texts: &[String]) -> Result<Vec
 
 /// Splits a text at commas, except those inside `{2,3}` or `[,]` and escaped ones.
 fn split(text: &str) -> impl Iterator<Item = &str> {
-    let (mut nested, mut escaped) = (false, false);
+    let mut nested = false;
+    let mut escaped = false;
     let at_comma = move |char: char| {
         if std::mem::take(&mut escaped) {
             return false;

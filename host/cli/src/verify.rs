@@ -44,7 +44,8 @@ impl Verify {
         let options = self.options.or(file);
         let by_records = options.records;
         let masks = options.require_masked.then(|| masks(options.registry_config.clone())).transpose()?;
-        let (exclude, (options, first)) = (options.exclude()?, options.options(of_target)?);
+        let exclude = options.exclude()?;
+        let (options, first) = options.options(of_target)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
         let found = runtime.block_on(verify(options, first, &exclude, by_records, masks.as_ref()));

@@ -118,7 +118,9 @@ impl Cluster {
 
     fn with_formats(config: ClusterConfig, formats: Formats) -> Self {
         let bootstrap = config.bootstrap.iter().map(|address| Arc::new(Link::new(address.clone()))).collect();
-        let (known, asked, turn) = (Mutex::default(), MetadataRequests::default(), AtomicUsize::new(0));
+        let known = Mutex::default();
+        let asked = MetadataRequests::default();
+        let turn = AtomicUsize::new(0);
         let inner = Inner {
             config,
             bootstrap,

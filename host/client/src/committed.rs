@@ -180,7 +180,8 @@ impl<'a> Scan<'a> {
     pub(crate) fn begin_with(&mut self, fetched: &crate::fetch::Fetched) {
         self.fetched = batches(&fetched.batches, &fetched.aborted);
         self.fetched.retain(|batch| batch.end() > self.range.start);
-        (self.range.start, self.bytes_max) = (self.range.start.max(fetched.next.offset), RESPONSE_BYTES);
+        self.range.start = self.range.start.max(fetched.next.offset);
+        self.bytes_max = RESPONSE_BYTES;
     }
 
     /// Returns the next batch. The first may begin below the range, and the last may end above it.

@@ -115,7 +115,8 @@ impl Membership {
     /// is wanted.
     pub fn new(config: ClusterConfig, group: &str) -> Self {
         let shared = Arc::new(Shared::default());
-        let (leaving, left) = (CancellationToken::new(), CancellationToken::new());
+        let leaving = CancellationToken::new();
+        let left = CancellationToken::new();
         let run = member::run(Arc::clone(&shared), Coordinator::new(config, group), leaving.clone());
         let has_left = left.clone().drop_guard();
         tokio::spawn(async move {

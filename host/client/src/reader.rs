@@ -132,7 +132,8 @@ impl Reader {
     pub fn assign(&mut self, partition: &Partition, from: Seek) {
         self.forget(partition);
         self.generation = self.generation.saturating_add(1);
-        let (generation, name) = (self.generation, Arc::new(partition.clone()));
+        let generation = self.generation;
+        let name = Arc::new(partition.clone());
         let task = Task {
             cluster: self.cluster.clone(),
             fetcher: self.fetcher.clone(),
@@ -281,7 +282,8 @@ impl Reader {
                 let position = assigned.position.unwrap_or(Position::new(0, None));
                 let committed = self.config.isolation == Isolation::ReadCommitted;
                 let aborted = committed.then(|| AbortedTransactions::new(&piece.aborted));
-                let (name, batches) = (Arc::clone(&assigned.name), piece.batches.clone());
+                let name = Arc::clone(&assigned.name);
+                let batches = piece.batches.clone();
                 let walk = Walk::new(name, position, batches, aborted, self.config.inflated_bytes_max);
                 self.current = Some(Current { partition, walk, _piece: piece });
             }

@@ -8,7 +8,8 @@ pub(crate) async fn speculate<T, U>(
     guess: impl Future<Output = U>,
     is_needed: impl FnOnce(&T) -> bool,
 ) -> (T, Option<U>) {
-    let (mut question, mut guess) = (pin!(question), pin!(guess));
+    let mut question = pin!(question);
+    let mut guess = pin!(guess);
     let (answer, guessed) = tokio::select! {
         biased;
         answer = &mut question => (answer, None),

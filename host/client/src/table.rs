@@ -72,7 +72,8 @@ pub async fn read_to<T: Changes>(
         if present <= start {
             return Err(committed::failure(partition, stop));
         }
-        (start, tail.end) = (present, tail.end.max(offset(cluster, partition, At::Latest).await?));
+        tail.end = tail.end.max(offset(cluster, partition, At::Latest).await?);
+        start = present;
     }
 }
 

@@ -39,7 +39,8 @@ impl Lz4 {
             return Err(Fault::corrupt("it does not begin with an lz4 frame"));
         }
         let at_descriptor = rest.clone();
-        let (flags, sizes) = (take_u8(&mut rest)?, take_u8(&mut rest)?);
+        let flags = take_u8(&mut rest)?;
+        let sizes = take_u8(&mut rest)?;
         if flags & FLAGS_FIXED.0 != FLAGS_FIXED.1 {
             return Err(Fault::corrupt(format!("unsupported frame, flags=`{flags:#04x}`")));
         }

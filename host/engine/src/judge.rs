@@ -118,13 +118,16 @@ pub fn may_join(replica: &Replica, replica_end: i64, position: &Position) -> Res
         return Err(format!("replica {} is offline, online=`false`", replica.id));
     }
     if let Some(entry) = position.last_entry.filter(|entry| replica_end < entry.start) {
-        let (id, epoch, start) = (replica.id, entry.epoch, entry.start);
+        let id = replica.id;
+        let epoch = entry.epoch;
+        let start = entry.start;
         return Err(format!(
             "replica {id} ends below the start {start} of epoch {epoch}, end=`{replica_end}`"
         ));
     }
     if replica_end < position.high_watermark {
-        let (id, high_watermark) = (replica.id, position.high_watermark);
+        let id = replica.id;
+        let high_watermark = position.high_watermark;
         return Err(format!(
             "replica {id} ends below the high watermark {high_watermark}, end=`{replica_end}`"
         ));

@@ -133,7 +133,9 @@ impl Memory {
         }
         plan.entries().iter().for_each(|entry| self.epochs.assign(entry.epoch, entry.start));
         plan.appends().iter().for_each(|placed| self.stored.append(placed));
-        (self.end, self.high_watermark, self.shown_epoch) = (plan.end(), plan.end(), plan.shown_epoch());
+        self.end = plan.end();
+        self.high_watermark = plan.end();
+        self.shown_epoch = plan.shown_epoch();
         // If a log restarts below its start, its epoch history begins there too (R25).
         let restarts = plan.appends().first().is_some_and(|batch| batch.header.base_offset < plan.start());
         if plan.start() > self.start || restarts {

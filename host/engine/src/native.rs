@@ -30,7 +30,9 @@ impl<P: Partition, R: ProducePath + Membership> Judge<P> for Native<R> {
     }
 
     fn judge(&mut self, call: Call, partition: P) -> Judged<P> {
-        let (policy, position, request) = (call.policy.clone(), call.position, call.request);
+        let policy = call.policy.clone();
+        let position = call.position;
+        let request = call.request;
         let entries = call.entries.clone();
         self.facts.clear();
         self.facts.extend(call.batches.iter().map(|batch| batch.facts));

@@ -55,7 +55,9 @@ impl Plan {
     pub fn shrink_to(&mut self, len_max: usize) {
         for placed in self.appends.iter_mut().filter(|placed| HEADER_LEN + placed.payload.len() > len_max) {
             if let Some((header, payload)) = shrunk(&placed.header, &placed.payload) {
-                (placed.header, placed.head, placed.payload) = (header, header.to_bytes(), payload);
+                placed.header = header;
+                placed.head = header.to_bytes();
+                placed.payload = payload;
             }
         }
     }

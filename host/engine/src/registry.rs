@@ -123,7 +123,8 @@ impl Awaited {
     /// Waits until the batch can be judged again, unless its request, which arrived at `begun`, has waited enough.
     pub async fn wait(self, begun: Instant) -> Result<(), String> {
         // The producer's retry finds the answer, even if this request cannot wait for it.
-        let (schema, fetching) = (self.question.to_string(), self.registries.fetch(self.question));
+        let schema = self.question.to_string();
+        let fetching = self.registries.fetch(self.question);
         let fetched = match begun.elapsed() < PATIENCE {
             true => fetching.await,
             false => Err("the request has waited too long for other schemas".to_owned()),

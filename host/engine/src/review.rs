@@ -72,7 +72,9 @@ pub(crate) fn review<P: Partition>(
             for (placed, Placed { header, head, payload, .. }) in
                 plan.appends.iter_mut().zip(reviewed.appends)
             {
-                (placed.header, placed.head, placed.payload) = (header, head, payload);
+                placed.header = header;
+                placed.head = head;
+                placed.payload = payload;
             }
             Ok(Plan { is_revised: true, ..plan })
         }
@@ -110,10 +112,8 @@ fn unmasked(call: &Call, plan: &Plan, partition: &mut dyn Partition) -> Option<V
     let original = |placed: &Placed| {
         let stored = as_stored(call, placed);
         let Some(received) = replaced(call, placed) else { return Some(stored) };
-        let (sent, left) = (
-            partition.inflated(placed.index, received).ok()?,
-            partition.inflated(placed.index, &stored).ok()?,
-        );
+        let sent = partition.inflated(placed.index, received).ok()?;
+        let left = partition.inflated(placed.index, &stored).ok()?;
         let left = BTreeMap::from_iter(by_offset(&left));
         let records =
             Vec::from_iter(by_offset(&sent).filter_map(|(delta, bytes)| left.get(&delta).map(|_| bytes)))
@@ -132,14 +132,16 @@ fn unmasked(call: &Call, plan: &Plan, partition: &mut dyn Partition) -> Option<V
 pub(crate) fn by_offset(plain: &[u8]) -> impl Iterator<Item = (i32, &[u8])> {
     let mut records = Records::new(plain, i32::MAX);
     std::iter::from_fn(move || {
-        let (before, record) = (records.rest(), records.next()?.ok()?);
+        let before = records.rest();
+        let record = records.next()?.ok()?;
         Some((record.offset_delta, before.get(..before.len() - records.rest().len())?))
     })
 }
 
 /// Returns a batch of a rule's own call as it is.
 pub(crate) fn unchanged(index: u32, batch: &Incoming) -> Placed {
-    let (header, payload) = (batch.facts.header, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+    let header = batch.facts.header;
+    let payload = batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..);
     Placed { index, header, head: header.to_bytes(), payload, received: None }
 }
 

@@ -102,7 +102,8 @@ impl Brokers {
             .with_context(|| format!("cannot listen: choose another address, listen=`{given}`"))?;
         let (host, port) =
             listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
-        let (shift, has_any_ports) = (i32::from(port) - i32::from(given.port()), given.port() == 0);
+        let shift = i32::from(port) - i32::from(given.port());
+        let has_any_ports = given.port() == 0;
         Ok(Self { bootstrap, host, names, shift, has_any_ports, sockets, state: Mutex::default() })
     }
 
@@ -142,8 +143,8 @@ impl Brokers {
     pub(crate) fn open_ports(&self, role: Role) -> anyhow::Result<()> {
         let state = &mut *self.state();
         let opened = Vec::from_iter(state.slots.clone().into_iter().map(|(slot, id)| {
-            let (opened, remedy) =
-                (self.open_slot(state, slot), "each broker needs one of the ports after that of --listen");
+            let opened = self.open_slot(state, slot);
+            let remedy = "each broker needs one of the ports after that of --listen";
             match state.shown(role, id).filter(|node| node.is_running) {
                 Some(Node { address, .. }) => opened
                     .map(drop)
@@ -288,7 +289,8 @@ impl State {
 
     /// Returns the id that the broker of a port or a name has in a cluster. An alias still leads to it after the last wave.
     fn id_in(&self, role: Role, entrance: Entrance) -> Option<i32> {
-        let (id, has) = (self.id_of(entrance)?, |id: &i32| self.nodes.contains_key(&(role, *id)));
+        let id = self.id_of(entrance)?;
+        let has = |id: &i32| self.nodes.contains_key(&(role, *id));
         Some(broker_ids::real(id).filter(|real| !has(&id) && has(real)).unwrap_or(id))
     }
 

@@ -45,7 +45,8 @@ impl Certificate {
     }
 
     pub(crate) fn problem(&self, now_ms: i64) -> Option<String> {
-        let (Validity { start, end }, now) = (self.validity, now_ms / 1_000);
+        let Validity { start, end } = self.validity;
+        let now = now_ms / 1_000;
         let state = match end.saturating_sub(now) {
             ..0 => "has expired".to_owned(),
             _ if now < start => "is not valid yet".to_owned(),

@@ -32,7 +32,8 @@ impl Relay for Shared {
             Box::pin(entrance::find(self, requests.port(), requests.server_name(), requests.host()));
         let entrance = entrance.await;
         let (queue, expected) = mpsc::channel(self.limits.in_flight_requests_per_connection_max);
-        let ((unanswered, mut answered), (report, broken)) = (mpsc::channel(1), oneshot::channel());
+        let (unanswered, mut answered) = mpsc::channel(1);
+        let (report, broken) = oneshot::channel();
         let mut forwarder = Forwarder::new(self, requests, entrance, queue, unanswered);
         let mut responding = std::pin::pin!(responding::respond(self, responses, expected, report));
         let forwarded = tokio::select! {

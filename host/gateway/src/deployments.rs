@@ -50,7 +50,8 @@ pub(crate) struct Deployments {
 impl Deployments {
     pub(crate) fn read(shared: Arc<Shared>, runtime: Handle) -> anyhow::Result<Self> {
         let eras = shared.switch.gate.eras();
-        let (era, mut away) = (Arc::clone(&eras.rest), BTreeSet::new());
+        let era = Arc::clone(&eras.rest);
+        let mut away = BTreeSet::new();
         runtime.block_on(shared.side(&era).read_table())?;
         let mut partitions = runtime.block_on(list(shared.side(&era)))?;
         if let Some(other) = eras.away.as_ref().and(shared.other_side(&era)) {
@@ -83,10 +84,8 @@ impl Deployments {
 
     async fn sample(&self, topic: &str, leader: &PartitionInfo) -> Result<Bytes, Stop> {
         let side = self.shared.other_side(&self.era).filter(|_| self.away.contains(topic));
-        let (cluster, partition) = (
-            &side.unwrap_or(self.side()).cluster,
-            Partition { topic: topic.to_owned(), index: leader.index },
-        );
+        let cluster = &side.unwrap_or(self.side()).cluster;
+        let partition = Partition { topic: topic.to_owned(), index: leader.index };
         let (start, end) = tokio::try_join!(
             offset(cluster, &partition, At::Earliest),
             offset(cluster, &partition, At::Latest)
@@ -263,8 +262,8 @@ impl Site for Deployments {
 
 /// Returns the configs of all topics, and the patterns. During an outage, the topics that only a pattern covers are missing.
 pub(crate) async fn configs(side: &Side) -> (BTreeMap<String, Properties>, Patterns) {
-    let (listed, table) =
-        (timeout(LIST_MAX, list(side)).await.ok().and_then(Result::ok).unwrap_or_default(), side.table());
+    let listed = timeout(LIST_MAX, list(side)).await.ok().and_then(Result::ok).unwrap_or_default();
+    let table = side.table();
     let all = listed
         .into_keys()
         .chain(table.topics().into_keys())

@@ -27,7 +27,8 @@ pub(crate) struct Detours {
 impl Detours {
     pub(crate) fn begin(&self, client_id: &str, partitions: &[(&str, i32)]) -> Option<Detour> {
         (!partitions.is_empty()).then(|| {
-            let ((detour, ended), keys) = (watch::channel(()), self.keys(client_id, partitions));
+            let (detour, ended) = watch::channel(());
+            let keys = self.keys(client_id, partitions);
             self.open().push((keys, ended));
             detour
         })
@@ -39,7 +40,8 @@ impl Detours {
         if self.open().is_empty() {
             return;
         }
-        let (keys, limit) = (self.keys(client_id, partitions), Instant::now() + *patience);
+        let keys = self.keys(client_id, partitions);
+        let limit = Instant::now() + *patience;
         let earlier =
             || self.open().iter().find(|(its, _)| !its.is_disjoint(&keys)).map(|(_, ended)| ended.clone());
         while !patience.is_zero()
@@ -67,7 +69,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_write_waits_only_for_those_of_its_client_and_partition_and_not_for_ever() {
-        let (detours, mut patience) = (Detours::default(), PATIENCE);
+        let detours = Detours::default();
+        let mut patience = PATIENCE;
         let detour = detours.begin("shop", &[("orders", 0)]);
         detours.wait("shop", &[("orders", 1)], &mut patience).await;
         detours.wait("bank", &[("orders", 0)], &mut patience).await;

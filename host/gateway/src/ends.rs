@@ -39,7 +39,9 @@ pub(crate) fn note(eras: &Eras, key: i16, response: &Fields, written: &BatchLeng
         Some(ApiKey::Metadata) => return note_ids(eras, response),
         _ => return,
     };
-    let (mut topic, mut index, mut is_accepted) = ("", 0, false);
+    let mut topic = "";
+    let mut index = 0;
+    let mut is_accepted = false;
     for field in response.all(&[
         field::NAME,
         field::TOPIC,

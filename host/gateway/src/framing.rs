@@ -17,8 +17,8 @@ pub(crate) fn own_frame<R: RequestBody>(version: i16, request: &R) -> Result<Byt
 }
 
 pub(crate) async fn first_response(reader: &mut Reader) -> Option<Bytes> {
-    let (length, mut frame) =
-        (reader.read_u32().await.ok().filter(|length| *length <= RESPONSE_BYTES_MAX)?, Vec::new());
+    let length = reader.read_u32().await.ok().filter(|length| *length <= RESPONSE_BYTES_MAX)?;
+    let mut frame = Vec::new();
     let read = reader.take(length.into()).read_to_end(&mut frame).await.ok()?;
     (read.try_into() == Ok(length)).then(|| frame.into())
 }

@@ -134,8 +134,8 @@ impl Gateway {
         modules: Arc<Modules>,
         simulated: Option<Simulated>,
     ) -> anyhow::Result<Self> {
-        let (mut server, (opened, sockets)) =
-            (Server::new(config.limits.clone())?, mpsc::unbounded_channel());
+        let mut server = Server::new(config.limits.clone())?;
+        let (opened, sockets) = mpsc::unbounded_channel();
         let brokers = Brokers::listen(
             &config.listener,
             config.broker_names.take(),
@@ -146,7 +146,8 @@ impl Gateway {
         if let Some(clients) = simulated {
             server.serve_simulated(clients);
         }
-        let (metrics, protection) = (config.metrics.clone(), config.listener.protection.clone());
+        let metrics = config.metrics.clone();
+        let protection = config.listener.protection.clone();
         let shared = Arc::new(Shared::new(config, brokers, modules));
         let mut endpoint = None;
         if let Some((address, protection)) = metrics {
@@ -160,7 +161,8 @@ impl Gateway {
             endpoint = Some(Endpoint::start((socket, address), protection, Arc::<Shared>::clone(&shared)));
         }
         switching::prepare(&shared).await?;
-        let (mut following, participant) = (JoinSet::new(), Arc::clone(&shared));
+        let mut following = JoinSet::new();
+        let participant = Arc::clone(&shared);
         following.spawn(switching::keep_describing(Arc::clone(&shared)));
         following.spawn(async move {
             let mut follower = Follower::default();
@@ -230,13 +232,15 @@ impl Gateway {
 
     /// Returns a function that reads the topics for one command of [`Modules`]. It blocks the thread.
     pub fn topics(&self) -> impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + use<> {
-        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        let shared = Arc::clone(&self.shared);
+        let runtime = tokio::runtime::Handle::current();
         move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
     }
 
     /// Returns a function that tells the configs of the topics and the patterns for future ones. It blocks the thread briefly.
     pub fn configs(&self) -> impl Fn() -> (BTreeMap<String, Properties>, Patterns) + Send + Sync + use<> {
-        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        let shared = Arc::clone(&self.shared);
+        let runtime = tokio::runtime::Handle::current();
         move || runtime.block_on(deployments::configs(shared.active()))
     }
 

@@ -51,7 +51,9 @@ impl Logins {
     ) -> anyhow::Result<Self> {
         let logins = Self { options, own, folder, by_name: Mutex::default() };
         logins.refresh()?;
-        let (protocol, cluster, all) = (listener.protocol().name(), logins.own.protocol(), logins.all());
+        let protocol = listener.protocol().name();
+        let cluster = logins.own.protocol();
+        let all = logins.all();
         let [presents, has_scram] =
             [false, true].map(|scram| listener.mechanisms().any(|name| name.starts_with("SCRAM") == scram));
         let has_way = match protocol {
@@ -85,7 +87,8 @@ impl Logins {
         })?;
         let known =
             BTreeMap::from_iter(self.all().values().map(|login| (login.file.clone(), Arc::clone(login))));
-        let (mut read, mut invalid) = (BTreeMap::new(), Vec::new());
+        let mut read = BTreeMap::new();
+        let mut invalid = Vec::new();
         for login in files.iter().filter_map(|file| self.current(file, known.get(file))) {
             invalid.extend(login.security.clone().err());
             invalid.extend(read.insert(login.user.clone(), Arc::clone(&login)).map(|other| {
@@ -128,7 +131,8 @@ impl Logins {
     }
 
     fn checked(&self, file: &Path, read: Result<Security, PropertyError>) -> Result<Security, String> {
-        let (shown, expected) = (file.display(), self.own.protocol());
+        let shown = file.display();
+        let expected = self.own.protocol();
         match read {
             Ok(security) if security.protocol() == expected => Ok(security),
             Ok(security) if expected == "PLAINTEXT" => Err(format!(

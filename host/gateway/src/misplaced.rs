@@ -29,7 +29,9 @@ pub(crate) fn transaction(shared: &Shared, Pass { eras, subject, .. }: &Pass) ->
     let names = foreign
         .map(|(resource, name)| format!("{}:{name}", resource.word()))
         .reduce(|all, one| all + "," + &one)?;
-    let (old, new, application) = (eras.rest.link.address(), away.address(), &subject.application);
+    let old = eras.rest.link.address();
+    let new = away.address();
+    let application = &subject.application;
     let (ours, theirs, option) = if is_away { (&new, &old, "") } else { (&old, &new, " --back") };
     let mut remedy = format!(
         "Run `verbatim migrate --direct --live --source {old} --target {new}{}{option} --wave {}`, with your other options of the migration.",

@@ -43,8 +43,8 @@ pub(crate) fn explained(shared: &Shared, user: Option<&str>, reason: &str) -> St
 }
 
 fn era_of(shared: &Shared, user: &str) -> Arc<Era> {
-    let (eras, client) =
-        (shared.switch.gate.eras(), Client { principal: user.to_owned(), ..Client::default() });
+    let eras = shared.switch.gate.eras();
+    let client = Client { principal: user.to_owned(), ..Client::default() };
     Arc::clone(eras.of_application(&client.application()))
 }
 
@@ -55,7 +55,8 @@ pub(crate) async fn keep_retiring(shared: Arc<Shared>) {
         let mut failure = None;
         for side in [&shared.bootstrap, target] {
             for user in side.logins.names() {
-                let (era, key) = (era_of(&shared, &user), (side.role, user.clone()));
+                let era = era_of(&shared, &user);
+                let key = (side.role, user.clone());
                 let Some(password) = side.logins.password(&user) else { continue };
                 let decides = shared.side(&era).role == side.role && era.accepts_former_password(&user);
                 // After a fail-over, a login may never have worked. Correcting such a password must not retire the

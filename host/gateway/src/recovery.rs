@@ -33,7 +33,8 @@ fn open(access: &Access) -> ClusterLink {
 /// # Errors
 /// A cluster or its topic of the gateways cannot be used.
 pub async fn accept_loss(config: &Config) -> anyhow::Result<Recovered> {
-    let (bootstrap, target) = (open(&config.cluster), config.target.as_ref().map(open));
+    let bootstrap = open(&config.cluster);
+    let target = config.target.as_ref().map(open);
     bootstrap.accept_loss(target.as_ref()).await.map(Recovered::at)
 }
 
@@ -47,7 +48,8 @@ pub async fn fail_over(
     assurances: Assurances,
     is_dry_run: bool,
 ) -> anyhow::Result<(Recovered, FailedOver, bool)> {
-    let (lost, survivor) = (&open(lost), &open(survivor));
+    let lost = &open(lost);
+    let survivor = &open(survivor);
     let command = FailOver { lost, survivor, is_to_target, assurances, is_dry_run };
     let result = command.run().await?;
     Ok((Recovered::at(survivor), result, !is_dry_run && command.is_followed().await))

@@ -54,7 +54,8 @@ impl Rules {
         let failed =
             missing.iter().filter(|(_, state)| **state != Missing::Loading).map(|(name, _)| name.clone());
         let mut unloadable = BTreeSet::from_iter(failed);
-        let (patterns, missing) = (table.modules.patterns.clone(), missing.keys().cloned().collect());
+        let patterns = table.modules.patterns.clone();
+        let missing = missing.keys().cloned().collect();
         let topics = Topics { patterns, missing, names, ..Topics::default() };
         unloadable.retain(|name| topics.enforces(table, name));
         let own = Refusal::new(ErrorCode::TopicAuthorizationFailed, "only gateways write to this topic");

@@ -62,10 +62,8 @@ impl Shared {
         let machine =
             std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| brokers.host.clone());
         let address = format!("{}:{}", machine.trim(), brokers.bootstrap.port());
-        let (bootstrap, target) = (
-            Side::new(Role::Bootstrap, config.cluster),
-            config.target.map(|access| Side::new(Role::Target, access)),
-        );
+        let bootstrap = Side::new(Role::Bootstrap, config.cluster);
+        let target = config.target.map(|access| Side::new(Role::Target, access));
         Self {
             switch: Participant::new(
                 address.clone(),

@@ -33,8 +33,8 @@ pub(crate) struct Side {
 impl Side {
     pub(crate) fn new(role: Role, Access { own, logins }: Access) -> Self {
         let config = own_config(&own);
-        let (link, cluster) =
-            (Arc::new(ClusterLink::new(&config)), Cluster::new(ClusterConfig { attempts_max: 2, ..config }));
+        let link = Arc::new(ClusterLink::new(&config));
+        let cluster = Cluster::new(ClusterConfig { attempts_max: 2, ..config });
         Self {
             role,
             cluster,

@@ -40,7 +40,9 @@ async fn look_at_both(shared: &Shared, target: &Side) -> anyhow::Result<()> {
 
 /// Waits until the gateway knows where the clients belong, and has loaded its rules.
 pub(crate) async fn until_routed(shared: &Shared) -> anyhow::Result<()> {
-    let (begun, mut prepared, mut limit) = (Instant::now(), Instant::now(), timings().start_max);
+    let begun = Instant::now();
+    let mut prepared = Instant::now();
+    let mut limit = timings().start_max;
     while !shared.switch.gate.has_lease() {
         // A conversion waits for the lease of each gateway that was killed.
         let converts = shared.sides().any(|side| {
@@ -121,7 +123,8 @@ pub(crate) async fn keep_looking(shared: Arc<Shared>) {
 
 /// Keeps telling the `Participant` about the gateway's clients, and shows its problems on the status page.
 pub(crate) async fn keep_describing(shared: Arc<Shared>) {
-    let (mut switches, mut served) = (0, Instant::now());
+    let mut switches = 0;
+    let mut served = Instant::now();
     loop {
         if shared.switch.gate.has_lease() {
             served = Instant::now();
@@ -160,10 +163,9 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
 }
 
 fn report_task_errors(shared: &Shared, without_lease: Duration) {
-    let (
-        problems,
-        TaskErrors { failure, unregistered, unsettled, unsafe_topic, unserved_wave, placeholders },
-    ) = (&shared.problems, shared.switch.task_errors());
+    let problems = &shared.problems;
+    let TaskErrors { failure, unregistered, unsettled, unsafe_topic, unserved_wave, placeholders } =
+        shared.switch.task_errors();
     // In each switch, a gateway is between two leases for a moment.
     let may_be_switching = shared.target.is_some() && failure.is_none() && without_lease < SILENCE_MAX;
     let obstacle = shared.switch.obstacle().filter(|_| *shared.is_serving.borrow() && !may_be_switching);

@@ -108,7 +108,8 @@ impl Table {
     }
 
     pub(crate) fn properties(&self, topic: &str) -> Properties {
-        let (of_rules, of_configs) = (format!("rule/{topic}/"), format!("config/{topic}/"));
+        let of_rules = format!("rule/{topic}/");
+        let of_configs = format!("config/{topic}/");
         let mut rules =
             Vec::from_iter(self.under(&of_rules).map(|(name, place)| (place.parse::<i64>().ok(), name)));
         rules.sort_unstable();
@@ -165,8 +166,8 @@ impl Table {
 
     pub(crate) fn registrations(&self) -> impl Iterator<Item = Registration> {
         self.under("gateway/").filter_map(|(key, report)| {
-            let ((gateway, revision), report) =
-                (key.split_once('/')?, serde_json::from_str(&report).unwrap_or_default());
+            let (gateway, revision) = key.split_once('/')?;
+            let report = serde_json::from_str(&report).unwrap_or_default();
             Some(Registration { gateway: gateway.parse().ok()?, revision: revision.parse().ok()?, report })
         })
     }
@@ -232,7 +233,8 @@ mod tests {
         assert_eq!(covered, map(&[(RULES, "own,suffix,has-id"), ("suffix.suffix", "!")]));
         assert!(["orders.raw", "orders.old", "other"].iter().all(|topic| table.covered(topic).is_empty()));
         assert!(table.has_known_format() && table.registrations().map(|one| one.report.format).eq([2]));
-        let (own, ends) = (table.changing("orders.new", &covered), table.modules.patterns.iter());
+        let own = table.changing("orders.new", &covered);
+        let ends = table.modules.patterns.iter();
         let ends = table.changing_patterns(&Vec::from_iter(ends.map(|pattern| (pattern.key(), None))));
         write(&mut table, [own, ends].concat());
         assert!(table.properties("orders.new") == covered && !table.values.contains_key("format"));

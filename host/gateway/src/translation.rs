@@ -54,7 +54,8 @@ impl Exchange<'_, '_> {
     async fn ask(&mut self, request: Fields) -> anyhow::Result<Fields> {
         let delay = Duration::from_millis(rebalance_ms(&request).unwrap_or(0));
         let subject = if self.eras.latest() > 0 { coordinated(self.key, &request) } else { None };
-        let (asked, frame) = (self.pool.coordinator(subject.as_ref()), request.into_frame());
+        let asked = self.pool.coordinator(subject.as_ref());
+        let frame = request.into_frame();
         let response = self.ask_at(&asked, frame.clone(), delay).await?;
         let Some(subject) =
             subject.filter(|_| errors(&response).any(|code| code == ErrorCode::NotCoordinator.number()))
@@ -125,7 +126,9 @@ fn replace_errors(response: &mut Fields, old: &[i16], new: i16) {
 
 /// Returns the value of a numeric field for each partition, in the order of the message.
 fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
-    let (mut topic, mut index, mut all) = ("", 0, Vec::new());
+    let mut topic = "";
+    let mut index = 0;
+    let mut all = Vec::new();
     for field in message.all(&[field::NAME, field::INDEX, field::PARTITION_INDEX, name]) {
         match field.name {
             // A longer name is invalid, and would be copied for each partition.

@@ -15,7 +15,8 @@ pub(crate) fn offer(mut response: ApiVersionsResponse, asked: i16) -> (i16, ApiV
         let Some((min, max)) = Api::of(api.api_key).map(|own| own.versions.clone().into_inner()) else {
             return false;
         };
-        (api.min_version, api.max_version) = (api.min_version.max(min), api.max_version.min(max));
+        api.min_version = api.min_version.max(min);
+        api.max_version = api.max_version.min(max);
         api.min_version <= api.max_version
     });
     // Clients before version 4 fail on features whose minimum version is 0.

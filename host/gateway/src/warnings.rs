@@ -16,8 +16,8 @@ use crate::side::own_config;
 
 /// Returns the warnings for a gateway with these settings, without starting it.
 pub async fn warnings(config: &Config) -> Vec<String> {
-    let (listener, metrics) =
-        (&config.listener.protection, config.metrics.as_ref().map(|(_, protection)| protection));
+    let listener = &config.listener.protection;
+    let metrics = config.metrics.as_ref().map(|(_, protection)| protection);
     let clusters = || [&config.cluster].into_iter().chain(&config.target);
     let certificates = certificates::all(listener, metrics, clusters().map(|access| &access.logins));
     let mut all = Vec::from_iter(certificates.iter().filter_map(|one| one.problem(now_ms())));

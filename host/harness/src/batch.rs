@@ -62,8 +62,8 @@ fn source(spec: &BatchSpec, named: &Named) -> Result<Vec<u8>, String> {
     }
     if spec.base.is_some() || spec.epoch.is_some() {
         let header = Header::read(&batch).ok_or("base and epoch need a whole header")?;
-        let (base, epoch) =
-            (spec.base.unwrap_or(header.base_offset), spec.epoch.unwrap_or(header.leader_epoch));
+        let base = spec.base.unwrap_or(header.base_offset);
+        let epoch = spec.epoch.unwrap_or(header.leader_epoch);
         place(&mut batch, base, epoch).map_err(|error| error.to_string())?;
     }
     Ok(batch)
@@ -173,8 +173,10 @@ impl Shown for NewRecord<'_> {
         };
         let headers =
             self.headers.iter().map(|(name, value)| format!(" {}={}", name.escape_ascii(), text(*value)));
-        let (offset, timestamp, key, value) =
-            (self.offset_delta, self.timestamp, text(self.key), text(self.value));
+        let offset = self.offset_delta;
+        let timestamp = self.timestamp;
+        let key = text(self.key);
+        let value = text(self.value);
         format!(
             "offset {offset}, timestamp {timestamp}, key {key}, value {value},{}",
             headers.collect::<String>()

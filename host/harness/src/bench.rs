@@ -115,7 +115,8 @@ impl Case {
 
     /// Judges at least this long and returns the nanoseconds per batch.
     fn time(&self, judge: &mut dyn Judge<Memory>, least: Duration) -> f64 {
-        let (mut spent, mut calls) = (Duration::ZERO, 0_u32);
+        let mut spent = Duration::ZERO;
+        let mut calls = 0_u32;
         while spent < least || calls == 0 {
             let ready: Vec<_> = (0..AT_ONCE).map(|_| (self.call.clone(), self.log.clone())).collect();
             let mut done = Vec::with_capacity(AT_ONCE);
@@ -157,7 +158,8 @@ pub fn bench_samples(
     let mode = *supported(judge).first().filter(|_| !samples.is_empty())?;
     let most = if mode == Mode::Exact { SAMPLE_BATCHES_MAX } else { 1 };
     let batches = samples.len().div_ceil(BENCH_RECORDS).min(most);
-    let (mut endless, mut records) = (samples.iter().cycle(), Vec::new());
+    let mut endless = samples.iter().cycle();
+    let mut records = Vec::new();
     for base_offset in (0..).step_by(BENCH_RECORDS).take(batches) {
         records.extend(sample::batch(base_offset, endless.by_ref().take(BENCH_RECORDS)).ok()?);
     }
@@ -180,8 +182,10 @@ fn measure(
     rounds: u32,
     slice: Duration,
 ) -> Measured {
-    let (denied, beside_denied) = (case.denied(judge), case.denied(beside));
-    let (mut own, mut others) = (Vec::new(), Vec::new());
+    let denied = case.denied(judge);
+    let beside_denied = case.denied(beside);
+    let mut own = Vec::new();
+    let mut others = Vec::new();
     for round in 0..=rounds {
         let mut times = (None, None);
         // The judges alternate in going first.
@@ -200,7 +204,9 @@ fn measure(
     }
     let ratios = own.iter().zip(&others).map(|(own, other)| own / other).collect();
     let Case { name, mode, batches, .. } = *case;
-    let (judge, beside, ratio) = (timing(own), timing(others), median(ratios));
+    let judge = timing(own);
+    let beside = timing(others);
+    let ratio = median(ratios);
     Measured { name, mode, batches, judge, beside, ratio, denied }
 }
 
@@ -230,7 +236,8 @@ mod tests {
 
     #[test]
     fn every_case_is_accepted_and_measured() {
-        let (mut judge, mut beside) = (Native::new(ExactMirroring), Native::new(ExactMirroring));
+        let mut judge = Native::new(ExactMirroring);
+        let mut beside = Native::new(ExactMirroring);
         let measured = bench(&mut judge, &mut beside, 3, Duration::ZERO);
         assert_eq!(measured.len(), 8);
         for one in measured {

@@ -52,7 +52,8 @@ struct Differences {
 
 impl Differences {
     fn say(&mut self, what: impl Into<String>, expected: impl Into<String>, got: impl Into<String>) {
-        let (at, what) = (self.at.clone(), what.into());
+        let at = self.at.clone();
+        let what = what.into();
         self.found.push(Difference { at, what, expected: expected.into(), got: got.into() });
     }
 
@@ -134,7 +135,8 @@ fn placement(found: &mut Differences, expected: &PlacedSpec, call: &Call, placed
         (Some(_), None) => {}
     }
     if let Some(specs) = &expected.records {
-        let (expected, got) = (batch::records_shown(specs), batch::stored_records_shown(&bytes));
+        let expected = batch::records_shown(specs);
+        let got = batch::stored_records_shown(&bytes);
         found.same("records", &expected, &got);
     }
 }
@@ -144,19 +146,23 @@ fn kept(received: &[u8], placed: &[u8]) -> Option<Kept> {
     if received == placed {
         return Some(Kept::Same);
     }
-    let (mut before, after) = (Header::read(received)?, Header::read(placed)?);
+    let mut before = Header::read(received)?;
+    let after = Header::read(placed)?;
     let payloads = (received.get(verbatim_batch::HEADER_LEN..), placed.get(verbatim_batch::HEADER_LEN..));
     let same_records = payloads.0 == payloads.1;
-    (before.base_offset, before.leader_epoch) = (after.base_offset, after.leader_epoch);
+    before.base_offset = after.base_offset;
+    before.leader_epoch = after.leader_epoch;
     if before == after && same_records {
         return Some(Kept::Placed);
     }
-    (before.max_timestamp, before.crc) = (after.max_timestamp, after.crc);
+    before.max_timestamp = after.max_timestamp;
+    before.crc = after.crc;
     before.attributes = before.attributes.with_timestamp_type(after.attributes.timestamp_type());
     if before == after && same_records {
         return Some(Kept::Restamped);
     }
-    (before.batch_length, before.record_count) = (after.batch_length, after.record_count);
+    before.batch_length = after.batch_length;
+    before.record_count = after.record_count;
     if after.record_count == 0 {
         before.attributes = before.attributes.with_codec(Codec::None);
     }

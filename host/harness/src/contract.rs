@@ -126,7 +126,8 @@ fn judged(subject: &Subject, seed: u64) -> Result<Report, Failure> {
 fn described(description: &Description, again: &Description) -> Vec<Difference> {
     let mut found = Vec::new();
     let mut say = |what: &str, expected: &str, got: String| {
-        let (what, expected) = (what.to_owned(), expected.to_owned());
+        let what = what.to_owned();
+        let expected = expected.to_owned();
         found.push(Difference { at: String::new(), what, expected, got });
     };
     for (what, text) in [("its name", &description.name), ("its version", &description.version)] {
@@ -212,7 +213,9 @@ fn run(
         for (what, judge) in [("asked again", &mut *judge), ("another instance", other.as_mut())] {
             let again = ask.put(judge);
             if again != *verdict {
-                let (what, expected, got) = (what.to_owned(), shown(verdict), shown(&again));
+                let what = what.to_owned();
+                let expected = shown(verdict);
+                let got = shown(&again);
                 return Ok(vec![Difference { at: ask.at(index), what, expected, got }]);
             }
         }
@@ -230,7 +233,8 @@ fn wrong(verdict: &Verdict, ask: &Ask) -> Option<Difference> {
             refused_wrongly(refusal, &call)?
         }
     };
-    let (what, expected) = (what.to_owned(), expected.to_owned());
+    let what = what.to_owned();
+    let expected = expected.to_owned();
     Some(Difference { at: String::new(), what, expected, got })
 }
 

@@ -29,8 +29,10 @@ fn testsuite(xml: &mut String, name: &str, tests: &[&Outcome], left_out: &[&Left
     let name = if name.is_empty() { "module" } else { name };
     let failures = tests.iter().filter(|test| !test.passed()).count();
     let time = tests.iter().fold(0_u64, |sum, test| sum.saturating_add(test.time_us));
-    let (count, skipped) = (tests.len().saturating_add(left_out.len()), left_out.len());
-    let (shown, time) = (Escaped(name), seconds(time));
+    let count = tests.len().saturating_add(left_out.len());
+    let skipped = left_out.len();
+    let shown = Escaped(name);
+    let time = seconds(time);
     writeln!(
         xml,
         r#"  <testsuite name="{shown}" tests="{count}" failures="{failures}" errors="0" skipped="{skipped}" time="{time}">"#
@@ -49,11 +51,14 @@ fn testsuite(xml: &mut String, name: &str, tests: &[&Outcome], left_out: &[&Left
 
 fn testcase(xml: &mut String, class: &str, test: &Outcome) -> fmt::Result {
     let without_place = Outcome { suite: String::new(), file: None, ..test.clone() }.to_string();
-    let (class, name, time) = (Escaped(class), Escaped(&without_place), seconds(test.time_us));
+    let class = Escaped(class);
+    let name = Escaped(&without_place);
+    let time = seconds(test.time_us);
     write!(xml, r#"    <testcase classname="{class}" name="{name}" time="{time}""#)?;
     let Some(first) = test.differences.first().map(ToString::to_string) else { return writeln!(xml, "/>") };
     let all: Vec<String> = test.differences.iter().map(|difference| format!("{difference:#}")).collect();
-    let (first, all) = (Escaped(&first), all.join("\n"));
+    let first = Escaped(&first);
+    let all = all.join("\n");
     writeln!(xml, ">\n      <failure message=\"{first}\">{}</failure>\n    </testcase>", Escaped(&all))
 }
 

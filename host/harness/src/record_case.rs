@@ -35,7 +35,8 @@ impl RecordCase {
             (None, Some(digits)) => Some(hex::decode(&digits)?),
             (value, None) => value.map(String::into_bytes),
         });
-        (sample.key, sample.headers) = (spec.key.map(String::into_bytes), headers(spec.headers));
+        sample.key = spec.key.map(String::into_bytes);
+        sample.headers = headers(spec.headers);
         sample.timestamp = spec.timestamp.unwrap_or(sample.timestamp);
         let becomes = spec.becomes.map(|becomes| Sample {
             key: becomes.key.map(String::into_bytes).or_else(|| sample.key.clone()),

@@ -141,8 +141,8 @@ mod tests {
             let suite = suite.scenarios().ok().flatten();
             suite.map(|suite| suite.scenarios().iter().map(|one| one.name().to_owned()).collect::<Vec<_>>())
         };
-        let (kafka, kip_320) =
-            (names(Shipped::Kafka).unwrap_or_default(), names(Shipped::Kip320).unwrap_or_default());
+        let kafka = names(Shipped::Kafka).unwrap_or_default();
+        let kip_320 = names(Shipped::Kip320).unwrap_or_default();
         assert_eq!(names(Shipped::Contract), None);
         let whole = FILES.iter().map(|(_, text)| text.matches("[[scenario]]").count()).sum::<usize>();
         assert_eq!(kafka.len(), whole);

@@ -39,7 +39,8 @@ impl Subject {
     /// Creates a subject from a loaded module. A rule is tested behind the rules of exact-mirroring, as a host runs it.
     #[must_use]
     pub fn module(module: &Module) -> Self {
-        let (checks, is_rule) = (module.inspect().checks_configuration, module.is_rule());
+        let checks = module.inspect().checks_configuration;
+        let is_rule = module.is_rule();
         let asked = module.clone();
         let spied = module.clone();
         let module = module.clone();
@@ -151,7 +152,8 @@ impl Subject {
             judge if self.keys.is_empty() => return Ok(judge),
             judge => (judge, None),
         };
-        let (keys, topic) = (self.keys.clone(), topic.map(str::to_owned));
+        let keys = self.keys.clone();
+        let topic = topic.map(str::to_owned);
         Ok(Box::new(Chain { admission, rule, keys, topic, refused: Vec::new() }))
     }
 }

@@ -178,15 +178,18 @@ fn parse(path: &Path, text: &str) -> Result<Vec<Scenario>, Problem> {
     let file: File = toml::from_str(text).map_err(|error| Problem::Syntax(Box::new(error)))?;
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let scenarios = file.scenario.into_iter().map(|spec| {
-        let (start, spec) = (spec.span().start, spec.into_inner());
+        let start = spec.span().start;
+        let spec = spec.into_inner();
         (start, spec.name.clone(), scenario(&stem, spec, &file.batch))
     });
     let records = file.record.iter().flat_map(|spec| {
-        let (start, spec) = (spec.span().start, spec.get_ref());
+        let start = spec.span().start;
+        let spec = spec.get_ref();
         [Mode::Normal, Mode::Exact]
             .map(|mode| (start, spec.name.clone(), of_record(&stem, spec.clone(), mode)))
     });
-    let (mut names, mut all) = (HashSet::new(), Vec::new());
+    let mut names = HashSet::new();
+    let mut all = Vec::new();
     for (start, name, prepared) in scenarios.chain(records) {
         let unique = |scenario: Scenario| match names.insert((name.clone(), scenario.mode)) {
             true => Ok(scenario),

@@ -88,11 +88,13 @@ impl Repair {
             })?;
         let mut findings = Vec::new();
         if restored {
-            let (file, detail) =
-                (folder.join(checkpoint::FILE), "one byte is damaged: restored with the checksum".to_owned());
+            let file = folder.join(checkpoint::FILE);
+            let detail = "one byte is damaged: restored with the checksum".to_owned();
             findings.push(Finding::new(file, 0, detail));
         }
-        let (folder, segments, missing) = (folder.to_owned(), Vec::new(), Vec::new());
+        let folder = folder.to_owned();
+        let segments = Vec::new();
+        let missing = Vec::new();
         let mut repair =
             Self { folder, io, findings, segments, missing, facts, writes_facts: restored, _lock: lock };
         repair.examine_segments()?;
@@ -110,7 +112,8 @@ impl Repair {
     /// # Errors
     /// Fails if a disk operation fails. The repair can then be repeated.
     pub fn apply(self) -> Result<Vec<PathBuf>, LogError> {
-        let (io, mut saved) = (&*self.io, Vec::new());
+        let io = &*self.io;
+        let mut saved = Vec::new();
         if self.writes_facts {
             // Write the facts before removing the data that they replace.
             self.facts.write(io, &self.folder)?;
@@ -199,7 +202,8 @@ impl Repair {
     /// source again.
     fn keep_end(&mut self, end: i64) {
         if !self.facts.exact && end > self.facts.end {
-            (self.facts.end, self.writes_facts) = (end, true);
+            self.facts.end = end;
+            self.writes_facts = true;
         }
     }
 
@@ -252,7 +256,8 @@ impl Segment {
         let new = path.with_extension("log.tmp");
         write_file(io, &new, &[], false)?;
         let (copy, _) = open_file(io, &new)?;
-        let (mut from, mut to) = (0, 0);
+        let mut from = 0;
+        let mut to = 0;
         for change in &self.changes {
             to = copy_range(&*file, path, from..change.position, &*copy, &new, to)?;
             write_all(&*copy, &mut [IoSlice::new(&change.instead)], to)
@@ -286,7 +291,8 @@ fn copy_range(
     to_path: &Path,
     mut place: u64,
 ) -> Result<u64, LogError> {
-    let (mut at, mut window) = (range.start, vec![0; LARGE_WINDOW]);
+    let mut at = range.start;
+    let mut window = vec![0; LARGE_WINDOW];
     while at < range.end {
         let left = usize::try_from(range.end - at).unwrap_or(usize::MAX).min(LARGE_WINDOW);
         let part = window.get_mut(..left).unwrap_or_default();
@@ -297,7 +303,8 @@ fn copy_range(
         let part = part.get(..filled).unwrap_or_default();
         write_all(to, &mut [IoSlice::new(part)], place).map_err(LogError::io("write", to_path))?;
         let filled = u64::try_from(filled).unwrap_or(0);
-        (at, place) = (at + filled, place + filled);
+        at = at + filled;
+        place = place + filled;
     }
     Ok(place)
 }

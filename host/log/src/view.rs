@@ -58,7 +58,9 @@ impl Published {
     /// Returns a description if fields that the checksum does not cover contradict the log: the batch
     /// overlaps the next segment, or its leader epoch is not in the history.
     pub(crate) fn contradiction(&self, index: usize, header: &Header) -> Option<String> {
-        let (view, base, epoch) = (&self.view, header.base_offset, header.leader_epoch);
+        let view = &self.view;
+        let base = header.base_offset;
+        let epoch = header.leader_epoch;
         let end = self.segments.get(index.saturating_add(1)).map_or(view.end, |next| next.base);
         if header.next_offset().is_none_or(|next| next > end) {
             return Some(format!("a batch reaches beyond the end {end}, baseOffset=`{base}`"));

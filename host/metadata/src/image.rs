@@ -151,7 +151,10 @@ impl Default for Partition {
     /// Returns a partition without replicas and leader.
     fn default() -> Self {
         let none = Vec::new;
-        let (replicas, isr, adding, removing) = (none(), none(), none(), none());
+        let replicas = none();
+        let isr = none();
+        let adding = none();
+        let removing = none();
         Self { replicas, isr, adding, removing, leader: -1, leader_epoch: -1, partition_epoch: -1 }
     }
 }

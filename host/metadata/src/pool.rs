@@ -61,7 +61,8 @@ impl Pool {
 
 /// Removes surplus connections from the end. One to each node remains, because callers take the nodes in turn.
 fn trim<T>(idle: &mut Vec<(String, T)>) {
-    let (mut nodes, mut further) = (HashSet::new(), 0..CONNECTIONS_MAX);
+    let mut nodes = HashSet::new();
+    let mut further = 0..CONNECTIONS_MAX;
     idle.retain(|(address, _)| nodes.insert(address.clone()) || further.next().is_some());
 }
 

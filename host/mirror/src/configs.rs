@@ -127,7 +127,8 @@ pub(crate) struct Comparison {
 pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) -> Comparison {
     let mut chosen = chosen_earlier(copy.configs);
     chosen.extend(target.chosen.clone());
-    let (mut found, target) = (Comparison::default(), AtTarget { chosen: &chosen, ..target });
+    let mut found = Comparison::default();
+    let target = AtTarget { chosen: &chosen, ..target };
     let mut effective = effective(source.configs);
     if let Some((name, theirs, ours)) = translation::to_target(&mut effective, copy.configs) {
         let why = "the target has one limit for earlier and later timestamps";

@@ -29,7 +29,8 @@ pub fn check<'a>(
         let names = |is_prefix| {
             acls.iter().filter(|acl| acl.is_prefix == is_prefix).map(|acl| acl.name.as_str()).collect()
         };
-        let (literal, prefixes): (BTreeSet<&str>, BTreeSet<&str>) = (names(false), names(true));
+        let literal: BTreeSet<&str> = names(false);
+        let prefixes: BTreeSet<&str> = names(true);
         let has_acl = |topic: &str| {
             literal.contains("*")
                 || literal.contains(topic)

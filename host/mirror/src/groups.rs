@@ -183,7 +183,8 @@ impl Listing {
 
 /// Returns the coordinators of groups, without their offsets.
 async fn find(cluster: &Cluster, listing: &GroupListing, groups: &[&str]) -> ByGroup {
-    let (mut all, mut unlisted) = (ByGroup::new(), Vec::new());
+    let mut all = ByGroup::new();
+    let mut unlisted = Vec::new();
     for group in groups {
         match listing.groups.get(*group) {
             Some(listed) => {

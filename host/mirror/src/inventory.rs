@@ -192,7 +192,8 @@ impl Item {
     /// Creates an item whose state is confirmed now.
     pub(crate) fn new(kind: Kind, name: impl Into<String>, state: State) -> Self {
         let confirmed_ms = (state != State::Unknown).then(now_ms);
-        let (name, source_value) = (name.into(), None);
+        let name = name.into();
+        let source_value = None;
         Self {
             kind,
             topic: None,
@@ -274,8 +275,10 @@ impl Item {
     /// Withdraws a confirmation that may no longer hold.
     pub(crate) fn outdate(&mut self, reason: &str) {
         if matches!(self.state, State::Copied | State::Different) {
-            (self.state, self.reason, self.remedy, self.text) =
-                (State::Unknown, Some(reason.to_owned()), None, None);
+            self.state = State::Unknown;
+            self.reason = Some(reason.to_owned());
+            self.remedy = None;
+            self.text = None;
         }
     }
 }

@@ -49,7 +49,8 @@ pub use verbatim_client::{cluster, fetch, reader};
 /// Runs futures, at most `limit` at a time, and returns their results in order.
 async fn concurrently<T: Send>(limit: usize, futures: Vec<verbatim_client::BoxFuture<'_, T>>) -> Vec<T> {
     use futures_util::StreamExt as _;
-    let (mut running, mut results) = (futures_util::stream::iter(futures).buffered(limit), Vec::new());
+    let mut running = futures_util::stream::iter(futures).buffered(limit);
+    let mut results = Vec::new();
     while let Some(result) = running.next().await {
         results.push(result);
     }

@@ -163,7 +163,8 @@ impl MirrorMetrics {
 
     /// Does the same as [`Self::set`] with a state that was taken from a mirror.
     pub fn set_state(&self, mirror: &str, snapshot: Snapshot, inventory: Inventory) {
-        let (now, mut latest) = (Instant::now(), Mirrored { inventory, ..Mirrored::new(snapshot) });
+        let now = Instant::now();
+        let mut latest = Mirrored { inventory, ..Mirrored::new(snapshot) };
         let mut all = self.lock();
         let entry = all.entry(mirror.to_owned()).or_default();
         entry.meter.get_or_insert_with(|| Meter::new(now)).measure(&mut latest.totals, now);
@@ -353,7 +354,8 @@ mod tests {
             let partitions = (0..count).map(|index| status("a", index, State::CaughtUp)).collect();
             Mirrored::new(Snapshot { partitions, ..Snapshot::default() })
         };
-        let (first, second) = (snapshot(3), snapshot(4));
+        let first = snapshot(3);
+        let second = snapshot(4);
         let mut room = 5;
         let first = Mirror::new("first", &first, &mut room);
         let second = Mirror::new("second", &second, &mut room);
@@ -383,7 +385,9 @@ mod tests {
         ];
         for family in families {
             let unit = if family.unit().is_empty() { "-" } else { family.unit() };
-            let (name, kind, labels) = (family.name, family.kind.name(), family.labels.join(", "));
+            let name = family.name;
+            let kind = family.kind.name();
+            let labels = family.labels.join(", ");
             let row = format!("| `{name}` | {kind} | {unit} | {labels} | {} |", family.help);
             assert!(page.contains(&row), "{row}");
         }

@@ -123,7 +123,8 @@ impl Mirror {
     pub fn start(config: MirrorConfig) -> Self {
         let (registry, events) = StatusRegistry::new();
         let context = Arc::new(MirrorContext::new(config, registry));
-        let (stop, finish) = (CancellationToken::new(), CancellationToken::new());
+        let stop = CancellationToken::new();
+        let finish = CancellationToken::new();
         let running = tokio::spawn(Supervisor::new(Arc::clone(&context), stop.clone(), finish.clone()).run());
         Self { context, events, stop, finish, running: Some(running) }
     }

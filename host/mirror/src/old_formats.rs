@@ -16,7 +16,8 @@ pub(crate) async fn end(cluster: &Cluster, partition: &Partition, log: Range<i64
     if log.is_empty() || !is_old(cluster, partition, log.start).await? {
         return Ok(log.start);
     }
-    let (mut old, mut new) = (log.start, log.end);
+    let mut old = log.start;
+    let mut new = log.end;
     while new.abs_diff(old) > 1 {
         let middle = old.midpoint(new);
         if is_old(cluster, partition, middle).await? { old = middle } else { new = middle }

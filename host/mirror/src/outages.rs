@@ -102,7 +102,8 @@ pub(crate) fn time(at: SystemTime) -> humantime::Rfc3339Timestamp {
 /// Logs the beginning and the end of each outage of a cluster, once each, until this future is dropped.
 /// `name` identifies the cluster.
 pub(crate) async fn log_outages(name: &'static str, cluster: Cluster) {
-    let (mut brokers, mut outage) = (Brokers::new(cluster), None);
+    let mut brokers = Brokers::new(cluster);
+    let mut outage = None;
     loop {
         sleep(LISTEN_INTERVAL).await;
         brokers.listen().await;

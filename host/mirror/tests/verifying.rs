@@ -107,7 +107,8 @@ async fn half_done(state: &Path) -> (Brokers, Brokers) {
     both.1.bend(|_, mut response| {
         let all = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
         for data in all.filter(|data| data.partition_index == 1) {
-            (data.error_code, data.records) = (REFUSED, None);
+            data.error_code = REFUSED;
+            data.records = None;
         }
         Some(response)
     });

@@ -54,7 +54,9 @@ impl ModulesConfig {
         let registries =
             Registries::new(self.registry_config.as_deref(), folder.map(|folder| folder.join(SCHEMAS)));
         let registries = Arc::new(registries.map_err(|text| LoadError::Engine { text })?);
-        let (limits, folder, compiler) = (self.limits, folder.map(Path::to_owned), self.compiler.clone());
+        let limits = self.limits;
+        let folder = folder.map(Path::to_owned);
+        let compiler = self.compiler.clone();
         let engine = Engine::with_budgets(EngineSettings { limits, folder, compiler }, self.budgets)?;
         Ok((engine.with_registries(Arc::<Registries>::clone(&registries)), registries))
     }

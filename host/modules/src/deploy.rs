@@ -185,7 +185,8 @@ impl Modules {
         if let Some(site) = topics.site().filter(|_| selection.changes_patterns()) {
             site.check_releases(PATTERNS, deployment.dry_run, requester).map_err(DeployError::Patterns)?;
         }
-        let (own, checked) = (module.inspect().description.name.as_str(), selection.checked());
+        let own = module.inspect().description.name.as_str();
+        let checked = selection.checked();
         let watched =
             Vec::from_iter(checked.iter().filter(|(_, keys)| is_watched(keys, own)).map(|(topic, _)| topic));
         if let Some(site) = topics.site().filter(|_| !watched.is_empty()) {
@@ -247,7 +248,8 @@ impl Modules {
         on_all_hosts: bool,
         (topics, requester): (&dyn Topics, &dyn Requester),
     ) -> Result<(), SwapError> {
-        let (name, is_new) = (swap.name, self.get(swap.name).is_none());
+        let name = swap.name;
+        let is_new = self.get(swap.name).is_none();
         can_be_loaded_by_all(module, swap, (topics, requester))?;
         // A module that this host was started with has not been tested.
         if is_new || on_all_hosts && !is_distributed(name, topics) {

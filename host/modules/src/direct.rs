@@ -101,14 +101,18 @@ impl Admission for DirectAdmission {
             let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
             rules.id.get_or_init(|| remote.copy_id.as_u64_pair());
             let judges_headers = rules.module == DEFAULT_MODULE && rules.rules.is_empty() && !rules.validates;
-            let (begun, arrival_ms) = (Instant::now(), now_ms());
+            let begun = Instant::now();
+            let arrival_ms = now_ms();
             if judges_headers && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, Piece::new(batches, arrival_ms), &mut None);
             }
             let batches = if judges_headers { batches } else { aborted::emptied(batches, &remote.aborted) };
             loop {
-                let (inner, rules, remote) = (Arc::clone(&self.0), Arc::clone(&rules), remote.clone());
-                let (piece, mut awaited) = (Piece::new(batches.clone(), arrival_ms), None);
+                let inner = Arc::clone(&self.0);
+                let rules = Arc::clone(&rules);
+                let remote = remote.clone();
+                let piece = Piece::new(batches.clone(), arrival_ms);
+                let mut awaited = None;
                 let judging = move || (inner.judge(&rules, &remote, piece, &mut awaited), awaited);
                 match self.0.pool.run(judging).await.map_err(Refusal::Temporary)? {
                     (judged, None) => return judged,
@@ -207,7 +211,8 @@ impl Inner {
 
     fn refusal(&self, judge: &mut SlotJudge<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
         let shown = judge.take_findings().refusal;
-        let (name, described) = (judge.slot().name(), judge.describe());
+        let name = judge.slot().name();
+        let described = judge.describe();
         let module = format!("module {name} ({} {})", described.name, described.version);
         let offset = |index: Option<u32>| {
             let batch = index.and_then(|index| call.batches.get(usize::try_from(index).ok()?));
@@ -231,7 +236,8 @@ impl Inner {
         };
         let text = format!("{module} fails at offset {}: {}", offset(None), printable(&failure.to_string()));
         let is_poisoned = |stamp| {
-            let (key, mut poison) = (PoisonKey::new(stamp, call), lock(&self.poison));
+            let key = PoisonKey::new(stamp, call);
+            let mut poison = lock(&self.poison);
             poison.failed(key);
             poison.is_poisoned(&key)
         };

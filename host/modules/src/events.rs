@@ -45,18 +45,22 @@ impl Events {
         let rollbacks = self.rollbacks.clone();
         Arc::new(move |event| match event {
             Event::Evidence { slot, generation, witness } => {
-                let (number, digest) = (generation.number(), generation.digest());
+                let number = generation.number();
+                let digest = generation.digest();
                 tracing::warn!(module = slot, generation = number, %digest, %witness, "the module failed on a request that the previous module judges without failing");
             }
             Event::Switched { slot, from, to } => {
-                let (number, digest, cause) = (to.number(), to.digest(), to.cause());
+                let number = to.number();
+                let digest = to.digest();
+                let cause = to.cause();
                 let before = from.number();
                 tracing::info!(module = slot, generation = number, before, %digest, %cause, "put another module into service");
                 if let Cause::Rollback(why @ RollbackReason::Failing { witnesses }) = cause {
                     outcomes.count(Outcome::RolledBackByItself);
                     tracing::error!(module = slot, %why, "rolled back a module automatically");
                     let stored_as = |digest: Digest| (Some(digest) != own).then(|| digest.to_string());
-                    let (serves, before) = (stored_as(to.digest()), stored_as(from.digest()));
+                    let serves = stored_as(to.digest());
+                    let before = stored_as(from.digest());
                     let change = Change::To { serves, before };
                     // If the thread could not be started, this was logged.
                     let _ = rollbacks.send((slot.clone(), change, by_itself(to, witnesses)));

@@ -40,7 +40,8 @@ pub struct Selection(Arc<Rules>, Arc<Pace>);
 impl Selection {
     pub fn new(properties: Properties) -> Result<Self, String> {
         let mut rules = Rules::new(&Arc::new(properties))?;
-        (rules.is_exact, rules.may_rewrite) = (false, true);
+        rules.is_exact = false;
+        rules.may_rewrite = true;
         Ok(Self(Arc::new(rules), Arc::default()))
     }
 
@@ -193,11 +194,14 @@ impl Admission {
         attempts: usize,
     ) -> Result<Option<Changed>, Refusal> {
         let rules = &write.selection.0;
-        let (mut call, mut partition, mut plan) =
-            (call(write), RemoteLog::new(rules, &write.partition, &write.client), None);
+        let mut call = call(write);
+        let mut partition = RemoteLog::new(rules, &write.partition, &write.client);
+        let mut plan = None;
         let bundled = self.modules.get(DEFAULT_MODULE).and_then(|named| named.own_digest());
-        let (sent, mut dropping) = (Header::read(&write.records).map(|header| header.record_count), None);
-        let (mut len, mut enlarging) = (write.records.len(), Vec::new());
+        let sent = Header::read(&write.records).map(|header| header.record_count);
+        let mut dropping = None;
+        let mut len = write.records.len();
+        let mut enlarging = Vec::new();
         for (judge, name) in judges.iter_mut().zip(rules.names()) {
             let judged = match plan {
                 None => match bundled {
@@ -347,11 +351,9 @@ mod tests {
             ("trial,strict", both),
             ("other", both),
         ] {
-            let (missing, mut names, mut properties) = (
-                BTreeSet::from_iter(missing.split(',').map(str::to_owned)),
-                map("trial=suffix strict=has-id"),
-                map(both),
-            );
+            let missing = BTreeSet::from_iter(missing.split(',').map(str::to_owned));
+            let mut names = map("trial=suffix strict=has-id");
+            let mut properties = map(both);
             names.retain(|name, _| !missing.contains(name));
             skip_watched(&missing, &names, &mut properties);
             assert_eq!(properties, map(left), "{missing:?}");

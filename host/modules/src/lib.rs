@@ -271,7 +271,8 @@ impl Modules {
             ..SlotSettings::default()
         };
         let slot = Slot::with(name, serving, settings);
-        let (changing, in_progress) = (Mutex::new(()), InProgress::default());
+        let changing = Mutex::new(());
+        let in_progress = InProgress::default();
         let named = Arc::new(Named { slot, own, was_swapped, changing, in_progress, outcomes });
         let mut all = self.named.write().unwrap_or_else(PoisonError::into_inner);
         all.insert(name.to_owned().leak(), Arc::clone(&named));

@@ -86,7 +86,8 @@ fn of_another_file(file: &[u8]) -> Problem {
 fn of_core_module(file: &[u8]) -> Vec<Problem> {
     let found = "expected a WebAssembly component, found a core module";
     let mut problems = vec![Problem::new(found, "wrap it: `verbatim module wrap FILE -o MODULE`")];
-    let (mut has_types, mut foreign) = (false, Vec::new());
+    let mut has_types = false;
+    let mut foreign = Vec::new();
     for payload in Parser::new(0).parse_all(file) {
         match payload {
             Ok(Payload::CustomSection(section)) => has_types |= section.name().starts_with(TYPES),

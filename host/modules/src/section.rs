@@ -23,7 +23,8 @@ struct Shown {
 }
 
 pub(super) fn section(modules: &Modules) -> Section {
-    let (mut shown, mut problems) = (Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut problems = Vec::new();
     let data = modules.store.data().display().to_string();
     for status in modules.status() {
         let history = modules.store.history(&status.name);

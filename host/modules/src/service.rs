@@ -108,7 +108,8 @@ impl Modules {
 
     /// Undoes the deployments of a name: removes it, or returns to the module that the host was started with.
     pub(super) fn withdraw(&self, name: &str) -> Result<(), StoreError> {
-        let (switching, named) = (self.switching(), self.get(name));
+        let switching = self.switching();
+        let named = self.get(name);
         if let Some((named, own)) =
             named.as_ref().and_then(|named| Some((named, &named.own.as_ref()?.module)))
         {

@@ -323,7 +323,8 @@ impl Store {
         self.update(all, scope, |all| {
             let named = all.entry(name.to_owned()).or_default();
             if let Change::To { serves, before } = change {
-                (named.chosen, named.previous) = (serves, before);
+                named.chosen = serves;
+                named.previous = before;
             }
             named.deployed = scope.or(named.deployed);
             named.history.push(entry);

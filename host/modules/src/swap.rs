@@ -150,7 +150,8 @@ impl Modules {
         }
         let current = named.slot.current();
         if Digest::of(swap.module) == current.digest() {
-            let (name, sha256) = (swap.name.to_owned(), current.digest().to_string());
+            let name = swap.name.to_owned();
+            let sha256 = current.digest().to_string();
             return Err(SwapError::Same { name, sha256 });
         }
         let module = loaded.get().cloned().map_or_else(|| Module::load(&self.engine, swap.module), Ok)?;
@@ -384,7 +385,8 @@ impl Swapped {
         before: Option<&Generation>,
         text: String,
     ) -> Self {
-        let (previous, judges) = (before.map(Served::new), Judged::by(name, topics));
+        let previous = before.map(Served::new);
+        let judges = Judged::by(name, topics);
         let verb = if before.is_some() { "judges" } else { "would judge" };
         let text = format!("{text}; it {verb} {judges}");
         Self { name: name.to_owned(), serves: Served::new(now), previous, shadow: None, judges, text }

@@ -144,7 +144,8 @@ impl fmt::Display for Judged {
 /// Checks that a module can take the place of another one. Topics select rules by another config, and their keys belong to
 /// the name in a rule's description.
 pub(super) fn can_replace(module: &Module, current: &Module) -> Result<(), LoadError> {
-    let (name, expected) = (&module.inspect().description.name, &current.inspect().description.name);
+    let name = &module.inspect().description.name;
+    let expected = &current.inspect().description.name;
     let remedy = "add it under another name with `verbatim module deploy`";
     match (current.is_rule(), module.is_rule()) {
         (true, false) => Err(LoadError::MissingExport {
@@ -176,8 +177,9 @@ pub(super) fn judges_modes(name: &str, module: &Module, topics: &dyn Topics) -> 
             choosing.extend(future(name, topics).into_keys());
         }
         if !choosing.is_empty() {
-            let (name, described, topics) =
-                (name.to_owned(), described(module), first_of(&choosing, choosing.len()));
+            let name = name.to_owned();
+            let described = described(module);
+            let topics = first_of(&choosing, choosing.len());
             return Err(SwapError::Mode { name, described, mode, topics });
         }
     }
@@ -200,7 +202,8 @@ pub(super) fn future(name: &str, topics: &dyn Topics) -> BTreeMap<String, Proper
 
 /// Returns the keys that a module would get under this name, from topics and from patterns.
 pub(super) fn keys(name: &str, module: &Module, topics: &dyn Topics) -> Vec<TopicKeys> {
-    let (described, patterns) = (&module.inspect().description.name, patterns(topics));
+    let described = &module.inspect().description.name;
+    let patterns = patterns(topics);
     let future =
         patterns.of(name).filter(|pattern| pattern.is_rule || !pattern.keys.is_empty()).map(|pattern| {
             let read = module_keys::read(&pattern.keys, &BTreeMap::new(), described);
@@ -224,12 +227,15 @@ pub(super) fn takes_keys(name: &str, module: &Module, topics: &dyn Topics) -> Re
     let unread: Vec<&TopicKeys> = all.iter().filter(|topic| !topic.unread.is_empty()).collect();
     if let Some(key) = unread.first().and_then(|topic| topic.unread.first()) {
         let topics: Vec<String> = unread.iter().map(|topic| topic.topic.clone()).collect();
-        let (name, described, topics) = (name.to_owned(), described(module), first_of(&topics, topics.len()));
+        let name = name.to_owned();
+        let described = described(module);
+        let topics = first_of(&topics, topics.len());
         return Err(SwapError::Unread { name, described, key: key.clone(), topics });
     }
     for TopicKeys { topic, read, .. } in all {
         if let Err(source) = module.check_configuration(&read) {
-            let (name, described) = (name.to_owned(), described(module));
+            let name = name.to_owned();
+            let described = described(module);
             return Err(SwapError::Keys { name, described, topic, source });
         }
     }

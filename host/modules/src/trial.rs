@@ -107,8 +107,11 @@ impl Trial<'_> {
             let keys = module_keys::read(properties, &self.names, &description.name);
             by_keys.entry(keys).or_default().push((topic, properties, may_rewrite));
         }
-        let (current, mut unchangeable, mut doubted) = (self.topics.configs(), Vec::new(), Vec::new());
-        let (is_declared, mut enlarges) = (declares_rewrites(self.bytes), false);
+        let current = self.topics.configs();
+        let mut unchangeable = Vec::new();
+        let mut doubted = Vec::new();
+        let is_declared = declares_rewrites(self.bytes);
+        let mut enlarges = false;
         for (keys, topics) in by_keys {
             // Without keys, a module such as `redact` changes nothing.
             let own = Properties::from_iter(keys.iter().cloned());
@@ -259,7 +262,9 @@ fn fate(sample: &Sample, judge: &mut dyn Judge<Memory>) -> Fate {
 /// Fails if the module fails on all these records. Returns a warning if it would not have stored some of them, which may
 /// be its purpose.
 fn conclude(records: &str, fates: &[Fate]) -> Result<Option<String>, SwapError> {
-    let (mut failed, mut refused, all) = (Vec::new(), Vec::new(), fates.len());
+    let mut failed = Vec::new();
+    let mut refused = Vec::new();
+    let all = fates.len();
     for fate in fates {
         match fate {
             Fate::Failed(text) => failed.push(text),
@@ -282,8 +287,8 @@ fn conclude(records: &str, fates: &[Fate]) -> Result<Option<String>, SwapError> 
 fn made_up() -> impl Iterator<Item = Sample> {
     VALUES.into_iter().map(|value| {
         let mut sample = Sample::new(value.map(Vec::from));
-        (sample.key, sample.headers) =
-            (Some(b"1".to_vec()), vec![(b"source".to_vec(), Some(b"shop".to_vec()))]);
+        sample.key = Some(b"1".to_vec());
+        sample.headers = vec![(b"source".to_vec(), Some(b"shop".to_vec()))];
         sample
     })
 }

@@ -151,7 +151,8 @@ async fn serve(stream: TcpStream, protection: Protection, page: Page) {
 }
 
 async fn answer(mut stream: TcpStream, protection: Protection, page: Page) -> std::io::Result<()> {
-    let (own, peer) = (stream.local_addr()?.ip().to_canonical(), stream.peer_addr()?.ip().to_canonical());
+    let own = stream.local_addr()?.ip().to_canonical();
+    let peer = stream.peer_addr()?.ip().to_canonical();
     // Some load balancers send the header with their health checks too.
     let is_proxied = skip_proxy_header(&mut stream).await?;
     // A service mesh passes on connections from another loopback address.

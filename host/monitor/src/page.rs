@@ -25,7 +25,8 @@ pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
 
 /// Returns the digest of the content of the page's only element with this name.
 fn digest(element: &str) -> String {
-    let (start, end) = (format!("<{element}>"), format!("</{element}>"));
+    let start = format!("<{element}>");
+    let end = format!("</{element}>");
     let content = HTML.split_once(&start).and_then(|(_, rest)| rest.split_once(&end));
     let content = content.map_or("", |(content, _)| content);
     format!("'sha256-{}'", STANDARD.encode(Sha256::digest(content)))

@@ -70,7 +70,8 @@ struct Status {
 }
 
 pub(crate) fn encode(sections: Vec<Section>) -> serde_json::Result<Vec<u8>> {
-    let (mut problems, mut contents) = (Vec::new(), BTreeMap::new());
+    let mut problems = Vec::new();
+    let mut contents = BTreeMap::new();
     for section in sections {
         problems.extend(section.problems);
         contents.insert(section.name, section.content);

@@ -114,10 +114,12 @@ mod tests {
 
     #[test]
     fn jittered_pauses_begin_again_after_a_success() {
-        let (first, longest) = (Duration::from_millis(100), Duration::from_secs(30));
+        let first = Duration::from_millis(100);
+        let longest = Duration::from_secs(30);
         let mut backoff = Backoff::new(first, longest).with_jitter();
         for failures in 1..=40 {
-            let (whole, jittered) = (pause(failures, first, longest), backoff.fail());
+            let whole = pause(failures, first, longest);
+            let jittered = backoff.fail();
             assert!((whole * 3 / 4..=whole).contains(&jittered), "{jittered:?} of {whole:?}");
         }
         assert_eq!(backoff.failures(), 40);

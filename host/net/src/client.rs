@@ -239,7 +239,8 @@ impl Connection {
     ) -> Result<impl Future<Output = Result<R::Response, ClientError>> + Send + use<R>, ClientError> {
         let (correlation_id, frame) = self.encode(version, request)?;
         let response = self.submit_frame(correlation_id, frame).await?;
-        let (limits, throttle) = (self.config.limits, self.throttle.clone());
+        let limits = self.config.limits;
+        let throttle = self.throttle.clone();
         Ok(async move { Ok(throttle.noted::<R>(response::decode::<R>(version, response.await?, limits)?)) })
     }
 
@@ -255,7 +256,8 @@ impl Connection {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = Outgoing::produce(version, correlation_id, Some(&self.config.client_id), request)?;
         let response = self.submit_frame(correlation_id, frame).await?;
-        let (limits, throttle) = (self.config.limits, self.throttle.clone());
+        let limits = self.config.limits;
+        let throttle = self.throttle.clone();
         Ok(async move {
             let response = response::decode::<ProduceRequest>(version, response.await?, limits)?;
             Ok(throttle.noted::<ProduceRequest>(response))
@@ -272,8 +274,10 @@ impl Connection {
         first: (i16, &A),
         second: (i16, &B),
     ) -> Result<(A::Response, B::Response), ClientError> {
-        let ((one, head), (other, tail)) = (self.encode(first.0, first.1)?, self.encode(second.0, second.1)?);
-        let (mut both, limits) = (head.chain(tail), self.config.limits);
+        let (one, head) = self.encode(first.0, first.1)?;
+        let (other, tail) = self.encode(second.0, second.1)?;
+        let mut both = head.chain(tail);
+        let limits = self.config.limits;
         let earlier = self.response_to(one)?;
         let later = self.submit_frame(other, both.copy_to_bytes(both.remaining()).into()).await?;
         let earlier = self.throttle.noted::<A>(response::decode::<A>(first.0, earlier.await?, limits)?);
@@ -321,7 +325,8 @@ impl Connection {
             }
             waiting.responses.insert(correlation_id, sender);
         }
-        let (waiting, wait) = (Arc::clone(&self.waiting), self.config.answer_max);
+        let waiting = Arc::clone(&self.waiting);
+        let wait = self.config.answer_max;
         let throttle = self.throttle.clone();
         Ok(Box::pin(async move {
             let response = throttle.within(wait, response).await?;

@@ -301,7 +301,8 @@ impl Server {
         shared.limiter.replace_idle(replaced_after);
         let mut issuers = JoinSet::new();
         shared.protections.iter().for_each(|protection| protection.follow_issuer(&mut issuers));
-        let (mut connections, mut turn) = (JoinSet::new(), 0);
+        let mut connections = JoinSet::new();
+        let mut turn = 0;
         tokio::pin!(shutdown);
         loop {
             tokio::select! {

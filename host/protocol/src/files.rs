@@ -25,13 +25,15 @@ pub fn read_text(file: &Path) -> io::Result<String> {
 /// # Errors
 /// The same as those of [`read_text`].
 pub fn read_text_within(file: &Path, mib_max: u32) -> io::Result<String> {
-    let (file, len_max) = (File::open(file)?, u64::from(mib_max) << 20);
+    let file = File::open(file)?;
+    let len_max = u64::from(mib_max) << 20;
     let not_text =
         || io::Error::new(io::ErrorKind::InvalidData, "it is not a text in UTF-8, UTF-16 or Latin-1");
     if file.metadata()?.len() > len_max {
         return Err(too_large("it", mib_max));
     }
-    let (mut limited, mut bytes) = (file.take(len_max + 1), Vec::new());
+    let mut limited = file.take(len_max + 1);
+    let mut bytes = Vec::new();
     limited.by_ref().take(HEAD_LEN).read_to_end(&mut bytes)?;
     // This is a null character in each of the encodings.
     if bytes.windows(3).any(|three| three == [0; 3]) {
@@ -101,7 +103,8 @@ mod tests {
 
     #[test]
     fn all_usual_encodings_give_the_same_text() {
-        let (plain, marked) = ("a=\u{e9}\r\n", "\u{feff}a=\u{e9}\r\n");
+        let plain = "a=\u{e9}\r\n";
+        let marked = "\u{feff}a=\u{e9}\r\n";
         for text in [plain, marked] {
             let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn fields_are_read_back() {
-        let (mut topic, mut response) = (CreatableTopic::default(), DescribeConfigsResult::default());
+        let mut topic = CreatableTopic::default();
+        let mut response = DescribeConfigsResult::default();
         assert_eq!((source_replicas(&topic), RecordedCopy::of(&response)), (None, None));
         let copy = RecordedCopy::new(Uuid::from_u128(7), 3, true);
         set_source_replicas(&mut topic, 5);

@@ -75,7 +75,8 @@ impl Outgoing {
         let content = frame.slice(LENGTH_BYTES..);
         let body_start = shape::walk(header, header_version, &content, Limits::RESPONSE).ok()?.bytes;
         let lengths = shape::lengths_of_bytes(body, version, content.get(body_start..)?).ok()?;
-        let (mut joined, mut done) = (Self::default(), 0);
+        let mut joined = Self::default();
+        let mut done = 0;
         for (length, records) in lengths.into_iter().zip(taken) {
             let Some(records) = records else { continue };
             joined.push(content.slice(done..body_start + length.start));
@@ -166,7 +167,8 @@ mod tests {
     fn written(mut frame: Outgoing, step: usize) -> Vec<u8> {
         let mut all = Vec::new();
         while frame.has_remaining() {
-            let (mut slices, before) = ([IoSlice::new(&[]); 4], all.len());
+            let mut slices = [IoSlice::new(&[]); 4];
+            let before = all.len();
             let count = frame.chunks_vectored(&mut slices);
             all.extend(slices.iter().take(count).flat_map(|slice| slice.iter()).take(step));
             frame.advance(all.len() - before);

@@ -89,7 +89,9 @@ fn is_plain(char: char) -> bool {
 
 /// Escapes each dot that is neither repeated nor in a class.
 fn with_literal_dots(pattern: &str) -> String {
-    let (mut escaped, mut chars, mut classes) = (String::new(), pattern.chars().peekable(), 0_usize);
+    let mut escaped = String::new();
+    let mut chars = pattern.chars().peekable();
+    let mut classes = 0_usize;
     while let Some(char) = chars.next() {
         match char {
             '[' => classes = classes.saturating_add(1),

@@ -201,7 +201,9 @@ impl AnswerTag {
         }
         let mut cursor = Cursor { rest: bytes, total: bytes.len(), expected: ANSWER_TAG_BYTES };
         cursor.array::<1>()?;
-        let (end, shown_epoch, last_epoch) = (cursor.i64()?, cursor.i32()?, cursor.i32()?);
+        let end = cursor.i64()?;
+        let shown_epoch = cursor.i32()?;
+        let last_epoch = cursor.i32()?;
         let diverged = cursor.i64()?;
         at_least("end", end, 0)?;
         at_least("shown epoch", i64::from(shown_epoch), -1)?;

@@ -144,7 +144,8 @@ impl ModuleRecords {
 
     /// Returns the id of the deployment that results from a change, and the records in the order of writing.
     pub fn changing(&self, name: &str, change: &Distribution) -> (Option<String>, Vec<Entry>) {
-        let (id, current) = (uuid::Uuid::new_v4().to_string(), self.deployments.get(name).cloned());
+        let id = uuid::Uuid::new_v4().to_string();
+        let current = self.deployments.get(name).cloned();
         let (deployment, bytes) = match change {
             Distribution::Deploy(bytes) => {
                 let file = File::of(bytes);
@@ -236,7 +237,9 @@ mod tests {
 
     #[test]
     fn two_files_are_restored_from_their_pieces_and_leave_none_behind() {
-        let (mut records, large, small) = (ModuleRecords::default(), vec![7; 2 * PIECE_LEN + 1], vec![1]);
+        let mut records = ModuleRecords::default();
+        let large = vec![7; 2 * PIECE_LEN + 1];
+        let small = vec![1];
         change(&mut records, "b", &Distribution::Deploy(large.clone()));
         for file in [&vec![0], &large, &small, &small] {
             change(&mut records, "a", &Distribution::Deploy(file.clone()));

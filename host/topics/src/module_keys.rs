@@ -40,7 +40,8 @@ pub fn check_limits(values: &Values) -> Result<(), String> {
 /// # Errors
 /// Returns a message with key, value and expectation.
 pub fn check_form(values: &Values) -> Result<(), String> {
-    let (mut count, mut total) = (0_usize, 0_usize);
+    let mut count = 0_usize;
+    let mut total = 0_usize;
     for (name, value) in of(values) {
         if !is_form(name) {
             return Err(unknown(name, ""));

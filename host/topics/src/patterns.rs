@@ -180,8 +180,8 @@ impl Patterns {
     /// Adds the modules and keys of the patterns to a topic's own, which take precedence. After an error, the configs lack an
     /// admission module, so that the topic must accept no writes.
     pub fn cover(&self, topic: &str, values: &mut Values) -> Result<(), String> {
-        let (mut covering, mut result) =
-            (Vec::from_iter(self.iter().filter(|one| one.covers(topic))), Ok(()));
+        let mut covering = Vec::from_iter(self.iter().filter(|one| one.covers(topic)));
+        let mut result = Ok(());
         // A pattern that only watches must not switch a module off, or give it other keys.
         let enforced =
             BTreeSet::from_iter(covering.iter().filter(|one| !one.only_watches()).map(|one| &one.module));
@@ -245,8 +245,11 @@ mod tests {
     }
 
     fn pattern(module: &str, topics: &str, (first, last): (u64, u64), keys: &[(&str, &str)]) -> Pattern {
-        let (module, topics, keys) = (module.to_owned(), topics.to_owned().try_into().unwrap(), map(keys));
-        let (exclude, exempt) = Default::default();
+        let module = module.to_owned();
+        let topics = topics.to_owned().try_into().unwrap();
+        let keys = map(keys);
+        let exclude = Default::default();
+        let exempt = Default::default();
         Pattern { module, is_rule: true, topics, exclude, exempt, keys, rewrites: false, first, last }
     }
 

@@ -127,7 +127,10 @@ impl SimDisk {
     /// Removes all planned faults, the rule, and a planned power loss.
     pub fn clear_faults(&self) {
         let mut state = self.state();
-        (state.plan.fault, state.plan.rule, state.plan.stopped, state.loss) = (None, None, false, None);
+        state.plan.fault = None;
+        state.plan.rule = None;
+        state.plan.stopped = false;
+        state.loss = None;
     }
 
     /// Shortens every `every`-th changing operation that is a write to half of its data, without an error. 0

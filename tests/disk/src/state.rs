@@ -43,7 +43,10 @@ impl State {
     }
 
     pub(crate) fn end_process(&mut self) {
-        (self.plan.fault, self.plan.rule, self.plan.stopped, self.loss) = (None, None, false, None);
+        self.plan.fault = None;
+        self.plan.rule = None;
+        self.plan.stopped = false;
+        self.loss = None;
         self.life += 1;
         self.locks.clear();
         self.forget_unnamed();
@@ -157,9 +160,11 @@ impl State {
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path) -> Result<()> {
         let inode = self.file_at(from)?;
-        let ((old, old_name), (new, new_name)) = (self.place(from)?, self.place(to)?);
+        let (old, old_name) = self.place(from)?;
+        let (new, new_name) = self.place(to)?;
         let outcome = self.change(Kind::Rename, from)?;
-        let (added, removed) = ((new_name, Some(Entry::File(inode))), (old_name, None));
+        let added = (new_name, Some(Entry::File(inode)));
+        let removed = (old_name, None);
         if old == new {
             self.names(new).change(vec![added, removed]);
         } else {
@@ -237,7 +242,9 @@ impl State {
 
     /// Removes files that no name can refer to any more. Open files end with their process.
     fn forget_unnamed(&mut self) {
-        let (mut files, mut folders, mut left) = (BTreeSet::new(), BTreeSet::from([ROOT]), vec![ROOT]);
+        let mut files = BTreeSet::new();
+        let mut folders = BTreeSet::from([ROOT]);
+        let mut left = vec![ROOT];
         while let Some(folder) = left.pop() {
             for entry in self.folders[&folder].entries() {
                 match entry {

@@ -57,7 +57,8 @@ fn the_strictest_power_loss_leaves_durable_data() {
 
 #[test]
 fn a_random_power_loss_leaves_any_part_and_whole_renames() {
-    let (mut contents, mut listed) = (BTreeSet::new(), BTreeSet::new());
+    let mut contents = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     for seed in 0..2_000 {
         let disk = disk(seed);
         let file = kept(&disk, "a", &[1; 1_024]);

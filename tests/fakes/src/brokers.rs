@@ -106,7 +106,8 @@ impl Brokers {
             cut: 0,
             addresses: Vec::new(),
         };
-        let (state, changed) = (Arc::new(Mutex::new(state)), Arc::new(Notify::new()));
+        let state = Arc::new(Mutex::new(state));
+        let changed = Arc::new(Notify::new());
         let mut cluster = Self { state, changed, stops: BTreeMap::new() };
         for node in 1..=brokers {
             cluster.run(node).await;
@@ -205,7 +206,8 @@ impl Service for Broker {
                 };
                 state.fetches.push(seen.clone());
                 drop(state);
-                let (shared, changed) = (Arc::clone(&self.state), Arc::clone(&self.changed));
+                let shared = Arc::clone(&self.state);
+                let changed = Arc::clone(&self.changed);
                 return Box::pin(fetch(shared, changed, seen, body));
             }
             Request::DescribeProducers(body) => state.offline(&body).into(),

@@ -21,7 +21,9 @@ pub struct Log {
 
 impl Log {
     pub fn new(leader: i32) -> Self {
-        let (start, end, batches) = (0, 0, Vec::new());
+        let start = 0;
+        let end = 0;
+        let batches = Vec::new();
         Self {
             topic_id: Uuid::from_u128(7),
             leader,

@@ -23,13 +23,15 @@ pub(crate) fn run(input: &[u8]) -> bool {
 /// Reads the records of a batch both at once and in pieces.
 fn is_valid(bytes: &[u8]) -> bool {
     let Ok(batch) = Batch::parse(bytes) else { return false };
-    let (header, payload) = (batch.header(), Bytes::copy_from_slice(batch.payload()));
+    let header = batch.header();
+    let payload = Bytes::copy_from_slice(batch.payload());
     let Ok(plain) = verbatim_compression::inflate(header.attributes, payload, PLAIN_BYTES_MAX) else {
         return false;
     };
     let whole: Result<Vec<_>, _> =
         Records::new(&plain, header.record_count).map(|record| Ok(record?.meta())).collect();
-    let (mut scanner, mut scanned) = (RecordScanner::new(header.record_count), Vec::new());
+    let mut scanner = RecordScanner::new(header.record_count);
+    let mut scanned = Vec::new();
     let mut pieces = plain.chunks(1 + bytes.len() % 61);
     let fed = pieces.try_for_each(|piece| scanner.feed(piece, |record| scanned.push(record)));
     let in_pieces = fed.and_then(|()| scanner.finish()).map(|()| scanned);

@@ -48,7 +48,8 @@ fn sealed(path: &Path, bytes: &[u8], is_damaged: bool) -> Vec<u8> {
         }
         Some("facts") if !is_damaged => {
             let content = bytes.splitn(2, |byte| *byte == b'\n').last().unwrap_or_default();
-            let (length, crc) = (content.len(), crc32c(&[b"partition-facts 2\n", content].concat()));
+            let length = content.len();
+            let crc = crc32c(&[b"partition-facts 2\n", content].concat());
             [
                 format!("#verbatim partition-facts version=2 length={length} crc32c={crc:08x}\n").as_bytes(),
                 content,
@@ -63,7 +64,8 @@ fn sealed(path: &Path, bytes: &[u8], is_damaged: bool) -> Vec<u8> {
 /// the files that a clean stop leaves.
 pub(crate) fn run(input: &[u8]) -> bool {
     let [place, mode, replacement @ ..] = input else { return false };
-    let (disk, folder) = (SimDisk::new(0), Path::new(FOLDER));
+    let disk = SimDisk::new(0);
+    let folder = Path::new(FOLDER);
     let io = disk.process();
     io.create_folder(folder).unwrap();
     for (number, (path, bytes)) in FILES.iter().enumerate() {
@@ -88,7 +90,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
 
 /// Uses everything that was read from the files. Errors are permitted.
 fn exercise(mut log: Log) {
-    let (reader, view) = (log.reader(), log.view());
+    let reader = log.reader();
+    let view = log.view();
     let middle = view.start / 2 + view.end / 2;
     let plain = |_: Codec, payload: &[u8]| Ok(Bytes::copy_from_slice(payload));
     for offset in [view.start, middle, view.end] {

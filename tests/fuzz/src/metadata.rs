@@ -7,11 +7,13 @@ const CONTROL: u8 = 0xf0;
 
 /// Reads records that each follow a byte with their length.
 pub(crate) fn run(mut input: &[u8]) -> bool {
-    let (mut log, mut offset) = (Vec::new(), 0);
+    let mut log = Vec::new();
+    let mut offset = 0;
     while let Some((length, rest)) = input.split_first() {
         let value;
         (value, input) = rest.split_at(rest.len().min(usize::from(*length)));
-        let (batch, record) = (BatchBuilder::new(offset), NewRecord::new(0, offset));
+        let batch = BatchBuilder::new(offset);
+        let record = NewRecord::new(0, offset);
         let batch = match value {
             [kind @ CONTROL..=u8::MAX, value @ ..] => {
                 batch.control().record(record.key(&[0, 0, 0, kind - CONTROL]).value(value)).build()
@@ -25,7 +27,8 @@ pub(crate) fn run(mut input: &[u8]) -> bool {
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    let (id, node) = ([7; 16], [0, 0, 0, 1]);
+    let id = [7; 16];
+    let node = [0, 0, 0, 1];
     let nodes = [&[2][..], &node].concat();
     let broker =
         [&[1, 0, 0][..], &node, &id, &[0; 8], &[2, 2, b'a', 2, b'h', 0, 1, 0, 0, 0], &[1, 0, 0, 0]].concat();

@@ -18,7 +18,8 @@ const fn messages<R: RequestBody<Response: Default + Encodable> + Default>() -> 
     Messages {
         api: R::KEY.api(),
         defaults: |version| {
-            let (mut asked, mut answered) = (BytesMut::new(), BytesMut::new());
+            let mut asked = BytesMut::new();
+            let mut answered = BytesMut::new();
             // An incomplete body is a seed as well.
             drop((
                 R::default().encode_body(version, &mut asked),
@@ -74,7 +75,8 @@ pub(crate) fn requests() -> Vec<Vec<u8>> {
 /// Reads a response whose first two bytes select the API and the version.
 pub(crate) fn response(input: &[u8]) -> bool {
     let [place, version, frame @ ..] = input else { return false };
-    let (of, version) = (&ALL[usize::from(*place) % ALL.len()], i16::from(*version));
+    let of = &ALL[usize::from(*place) % ALL.len()];
+    let version = i16::from(*version);
     of.api.serves(version) && (of.decode)(version, Bytes::copy_from_slice(frame))
 }
 
@@ -92,7 +94,8 @@ pub(crate) fn responses() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn tag(bytes: &[u8]) -> bool {
-    let (asked, answered) = (RequestTag::decode(bytes), AnswerTag::decode(bytes));
+    let asked = RequestTag::decode(bytes);
+    let answered = AnswerTag::decode(bytes);
     if let Ok(tag) = &asked {
         assert_eq!(RequestTag::decode(&tag.encode().unwrap()).unwrap(), *tag);
     }

@@ -69,7 +69,8 @@ impl World {
     fn create(&mut self, name: &str) {
         let rarity =
             if self.scenario.weather == Weather::Restricted || self.scenario.has_waves { 2 } else { 6 };
-        let (cluster, is_compacted) = (&mut self.clusters[self.source], self.random.one_in(rarity));
+        let cluster = &mut self.clusters[self.source];
+        let is_compacted = self.random.one_in(rarity);
         self.journal.note(format_args!("app creates {name}"));
         let (key, value) =
             if is_compacted { ("cleanup.policy", "compact") } else { ("retention.ms", "900000000") };
@@ -100,7 +101,8 @@ impl World {
     }
 
     pub(crate) fn run_applications(&mut self) {
-        let (source, is_busy) = (self.source, now() < self.applications.busy_until);
+        let source = self.source;
+        let is_busy = now() < self.applications.busy_until;
         self.clusters[source]
             .groups
             .get_mut(GROUP)
@@ -126,7 +128,8 @@ impl World {
 
     /// Sometimes changes the source just before a request of this process, and then returns true.
     pub(crate) fn interject(&mut self, process: usize) -> bool {
-        let (name, phase) = (self.any_topic(), self.processes[process].phase);
+        let name = self.any_topic();
+        let phase = self.processes[process].phase;
         let rarity = if phase == Phase::Promoting { 60 } else { 300 };
         if self.ledgers[name].used_at != self.source {
             return false;
@@ -164,7 +167,9 @@ impl World {
 
     /// Writes to a copy as a super user, perhaps after replacing it by an unrelated topic.
     pub(crate) fn intrude(&mut self) {
-        let (name, side, replaces) = (self.any_topic(), self.source.other(), self.random.one_in(2));
+        let name = self.any_topic();
+        let side = self.source.other();
+        let replaces = self.random.one_in(2);
         if self.ledgers[name].home == side || !self.clusters[side].topics.contains_key(name) {
             return;
         } else if replaces {
@@ -193,12 +198,14 @@ impl World {
     fn act(&mut self, name: &str, activity: Activity) {
         let ledger = &self.ledgers[name];
         // Clients may be forgotten at the source, but no one administers a topic that has left.
-        let (side, has_left) = (ledger.used_at, ledger.is_complete_at(ledger.used_at.other()));
+        let side = ledger.used_at;
+        let has_left = ledger.is_complete_at(ledger.used_at.other());
         let cluster = &mut self.clusters[side];
         let Some(topic) = cluster.topics.get_mut(name).filter(|_| !sockets::is_down(side)) else { return };
-        let (count, index) = (topic.partitions(), self.random.index(topic.logs.len()));
-        let (partition, stable) =
-            (Partition::new(name, index.try_into().unwrap()), topic.logs[index].stable());
+        let count = topic.partitions();
+        let index = self.random.index(topic.logs.len());
+        let partition = Partition::new(name, index.try_into().unwrap());
+        let stable = topic.logs[index].stable();
         match activity {
             Activity::Write => {
                 if !cluster.allows(APPLICATION, Operation::Write, name) {
@@ -280,7 +287,8 @@ impl World {
     }
 
     pub(crate) fn write(&mut self, side: Side, partition: &Partition, is_transactional: bool) {
-        let (id, mut batch) = (self.clusters[side].new_id(), BatchBuilder::new(0));
+        let id = self.clusters[side].new_id();
+        let mut batch = BatchBuilder::new(0);
         let values =
             Vec::from_iter((0..=self.random.below(2)).map(|number| format!("{}.{id}.{number}", side.host())));
         for (delta, value) in (0..).zip(&values) {
@@ -307,10 +315,8 @@ impl World {
                 for producer in log.open.clone().into_keys() {
                     let marker =
                         Marker { producer, epoch: 0, coordinator_epoch: 0, commits: !self.random.one_in(3) };
-                    let (offset, verb) = (
-                        log.mark(marker, Author::Application).unwrap(),
-                        if marker.commits { "commits" } else { "aborts" },
-                    );
+                    let offset = log.mark(marker, Author::Application).unwrap();
+                    let verb = if marker.commits { "commits" } else { "aborts" };
                     self.journal
                         .note(format_args!("app {} {verb} a transaction at {offset}", cluster.side.host()));
                 }

@@ -34,10 +34,14 @@ impl Distance {
 
 impl Scenario {
     pub(crate) fn set_distance(&mut self, Distance { side, has_acls }: Distance) {
-        (self.weather, self.has_transactions, self.copies_acls) = (Weather::Distant, false, has_acls);
+        self.weather = Weather::Distant;
+        self.has_transactions = false;
+        self.copies_acls = has_acls;
         [self.has_mirror, self.has_waves, self.grows, self.fences] = [false; 4];
         for setup in &mut self.setups.0 {
-            (setup.latency, setup.has_authorizer, setup.allows_markers) = (0, has_acls, true);
+            setup.latency = 0;
+            setup.has_authorizer = has_acls;
+            setup.allows_markers = true;
         }
         self.setups[side].latency = ROUND_TRIP / 2;
     }

@@ -124,7 +124,8 @@ impl Strike {
     }
 
     pub(crate) fn in_switch(random: &mut Random, signals: &[Signal]) -> Self {
-        let ((stage, rarity), signal) = (pick(random, &STAGES), pick(random, signals));
+        let (stage, rarity) = pick(random, &STAGES);
+        let signal = pick(random, signals);
         let fault = pick(random, &[Fault::Before(signal), Fault::After(signal)]);
         Self { from: Phase::Checking, stage: Some(stage), aim: None, rarity, fault }
     }
@@ -226,8 +227,11 @@ impl World {
         if self.awaits_chain() {
             return None;
         }
-        let (stage, slowness) = (self.stage(), self.slowness(id, packet));
-        let (process, random, call) = (&mut self.processes[id], &mut self.random, packet.calls.last()?);
+        let stage = self.stage();
+        let slowness = self.slowness(id, packet);
+        let process = &mut self.processes[id];
+        let random = &mut self.random;
+        let call = packet.calls.last()?;
         let rarity = match call.kind() {
             _ if !process.is_running() => return None,
             _ if !call.is_change() => 120,
@@ -346,7 +350,8 @@ impl World {
 
     pub(crate) fn befall(&mut self, side: Side, mishap: Mishap) {
         let cluster = &mut self.clusters[side];
-        let (brokers, mut until) = (cluster.setup.brokers, now());
+        let brokers = cluster.setup.brokers;
+        let mut until = now();
         let logs = cluster.topics.values_mut().flat_map(|topic| &mut topic.logs);
         match mishap {
             Mishap::NewLeaders => logs.for_each(|log| log.elect((log.leader + 1) % brokers)),

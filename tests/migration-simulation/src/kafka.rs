@@ -189,7 +189,13 @@ impl Topic {
 
 impl Cluster {
     pub(crate) fn new(side: Side, setup: Setup) -> Self {
-        let (topics, groups, acls, changes, transactors, restrictions, throttled_until) = Default::default();
+        let topics = Default::default();
+        let groups = Default::default();
+        let acls = Default::default();
+        let changes = Default::default();
+        let transactors = Default::default();
+        let restrictions = Default::default();
+        let throttled_until = Default::default();
         Self {
             side,
             setup,

@@ -81,7 +81,9 @@ impl Property {
 
 impl Ledger {
     pub(crate) fn new(side: Side) -> Self {
-        let (promotion, states, edits) = Default::default();
+        let promotion = Default::default();
+        let states = Default::default();
+        let edits = Default::default();
         Self { created: now(), changed: now(), home: side, used_at: side, promotion, states, edits }
     }
 

@@ -98,7 +98,8 @@ impl World {
             self.live.commits.insert(partition, start);
         }
         board(|board| {
-            (board.offered, board.commits) = (self.live.commits.clone(), self.live.commits.clone())
+            board.offered = self.live.commits.clone();
+            board.commits = self.live.commits.clone();
         });
         for cluster in &mut self.clusters.0 {
             cluster.add_topic(
@@ -159,7 +160,8 @@ impl World {
         board(|board| (board.will_hang, board.visits) = (self.random.one_in(3), self.random.below(3)));
         let lags = self.scenario.weather == Weather::Lagging
             || self.scenario.weather != Weather::Fair && self.random.one_in(4);
-        (self.live.lags, self.live.refuses_first) = (if lags { 3 } else { 0 }, lags);
+        self.live.lags = if lags { 3 } else { 0 };
+        self.live.refuses_first = lags;
         for (number, id) in self.live.gateways.into_iter().enumerate() {
             // One of them must serve the clients in the end.
             let is_struck =

@@ -33,7 +33,8 @@ pub(crate) struct Sent {
 
 impl World {
     pub(crate) fn send(&mut self, process: usize, packet: Packet) {
-        let (connection, fault) = (packet.connection, self.draw_fault(process, &packet));
+        let connection = packet.connection;
+        let fault = self.draw_fault(process, &packet);
         if let Some(Fault::Before(signal)) = fault {
             self.signal(process, signal);
         }
@@ -72,8 +73,8 @@ impl World {
         }
         let link = self.links.entry(connection).or_default();
         link.request = link.request.max(arrival);
-        let (at, requests) =
-            (link.request, packet.calls.into_iter().map(|call| Sent { process, call, fault }).collect());
+        let at = link.request;
+        let requests = packet.calls.into_iter().map(|call| Sent { process, call, fault }).collect();
         self.schedule(at, Event::Arrival { connection, requests });
     }
 
@@ -146,7 +147,8 @@ impl World {
             let link = self.links.entry(connection).or_default();
             link.response = link.response.max(arrival);
             link.is_reset = call.role.is_some() && connection.is_dropped();
-            let (at, is_reset) = (link.response, link.is_reset);
+            let at = link.response;
+            let is_reset = link.is_reset;
             self.schedule(at, Event::Response { connection, frame });
             if is_reset {
                 return;

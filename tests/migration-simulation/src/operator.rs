@@ -63,7 +63,8 @@ impl World {
         self.applications.busy_until = now() + pick(&mut self.random, &[0, 500, 1_500, 3_000]);
         self.applications.busy_until += if self.scenario.has_chains { chains::BUSY } else { 0 };
         self.applications.stragglers = self.random.below(4);
-        (self.applications.may_move, self.applications.errands) = (false, 8);
+        self.applications.may_move = false;
+        self.applications.errands = 8;
         if matches!(weather, Weather::Failures | Weather::Storm) {
             self.failures = 1 + self.random.below(8);
         }
@@ -132,9 +133,11 @@ impl World {
 
     /// Lets an intruder come early, because no command could notice a record between its last check and its deletion or promotion.
     fn suffer_intrusion(&mut self) {
-        let (id, mut limit) = (self.launch(Action::Run, None), within(&mut self.random, 300..3_000));
+        let id = self.launch(Action::Run, None);
+        let mut limit = within(&mut self.random, 300..3_000);
         if self.random.one_in(2) {
-            (self.processes[id].strike, limit) = (Some(Strike::kill(Phase::CuttingOver)), PATIENCE);
+            self.processes[id].strike = Some(Strike::kill(Phase::CuttingOver));
+            limit = PATIENCE;
         }
         self.run_until(limit, |world| {
             !world.processes[id].is_running()
@@ -196,7 +199,9 @@ impl World {
 
     /// Ends the faults, and completes or aborts the migration. Suspended commands sleep on.
     fn settle(&mut self) {
-        (self.failures, self.applications.stragglers, self.applications.busy_until) = (0, 0, 0);
+        self.failures = 0;
+        self.applications.stragglers = 0;
+        self.applications.busy_until = 0;
         if self.scenario.is_live {
             self.calm_gateways();
         }
@@ -238,7 +243,8 @@ impl World {
 
     /// Returns the command that must succeed. First deletes the copies that only the operator can give up.
     fn choose(&mut self) -> Option<Action> {
-        let (target, mut must_abort) = (self.source.other(), false);
+        let target = self.source.other();
+        let mut must_abort = false;
         let must_run = self.ledgers.values().any(|ledger| ledger.home == target);
         for (name, ledger) in self.ledgers.iter().filter(|(_, ledger)| ledger.home != target) {
             must_abort |= *ledger.stage(target) == Stage::Aborted;

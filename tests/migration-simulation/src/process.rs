@@ -91,7 +91,8 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(scenario: &Scenario, command: Command, random: &mut Random) -> Self {
-        let (begun, clock) = (Instant::now(), now());
+        let begun = Instant::now();
+        let clock = now();
         let follow = move || set_now(clock + Ms::try_from(begun.elapsed().as_millis()).unwrap());
         let runtime = Builder::new_current_thread()
             .enable_time()
@@ -100,7 +101,10 @@ impl Process {
             .on_thread_start(|| panic!("a blocking task would leave the simulation"))
             .build()
             .unwrap();
-        let ((sender, result), (mut migration, gateway, approval)) = (oneshot::channel(), Default::default());
+        let (sender, result) = oneshot::channel();
+        let mut migration = Default::default();
+        let gateway = Default::default();
+        let approval = Default::default();
         runtime.block_on(async {
             match command.action {
                 Action::Gateway(number) => {
@@ -122,9 +126,16 @@ impl Process {
                 }
             }
         });
-        let (obstacle, planned, exit, strike, is_paused, held, delays) = Default::default();
-        let (status, phase, runtime) =
-            (migration.as_deref().map(Migration::status), Phase::Checking, Some(runtime));
+        let obstacle = Default::default();
+        let planned = Default::default();
+        let exit = Default::default();
+        let strike = Default::default();
+        let is_paused = Default::default();
+        let held = Default::default();
+        let delays = Default::default();
+        let status = migration.as_deref().map(Migration::status);
+        let phase = Phase::Checking;
+        let runtime = Some(runtime);
         Self {
             started: clock,
             command,
@@ -215,7 +226,8 @@ impl Process {
         let Some(status) = self.status.as_ref().map(watch::Receiver::borrow) else { return false };
         let has_changed = (status.phase, &status.obstacle) != (self.phase, &self.obstacle);
         if has_changed {
-            (self.phase, self.obstacle) = (status.phase, status.obstacle.clone());
+            self.phase = status.phase;
+            self.obstacle = status.obstacle.clone();
             self.planned.get_or_insert(now());
         }
         has_changed
@@ -226,7 +238,8 @@ impl Process {
     }
 
     pub(crate) fn end(&mut self, exit: Exit) {
-        (self.exit, self.runtime) = (Some(exit), None);
+        self.exit = Some(exit);
+        self.runtime = None;
     }
 
     /// Returns a time whose changes at the source it must know by now.
@@ -270,10 +283,13 @@ fn config(scenario: &Scenario, command: Command) -> MigrationConfig {
     mirror.acls = scenario.copies_acls;
     mirror.target_config.set_direct(DirectConfig::default());
     let mut config = MigrationConfig::new(mirror);
-    (config.is_back, config.fences) = (command.source == Side::New, scenario.fences);
-    (config.quiet, config.timeout) = (Some(duration(scenario.quiet)), command.timeout.map(duration));
+    config.is_back = command.source == Side::New;
+    config.fences = scenario.fences;
+    config.quiet = Some(duration(scenario.quiet));
+    config.timeout = command.timeout.map(duration);
     if scenario.is_live {
-        (config.live, config.quiet) = (Some(LiveOptions::default()), None);
+        config.live = Some(LiveOptions::default());
+        config.quiet = None;
     }
     config.wave = command.wave.and_then(Wave::choice);
     config

@@ -104,7 +104,8 @@ impl Scenario {
     }
 
     fn set_trap(&mut self, trap: Trap) {
-        (self.weather, self.grows) = (Weather::Trap(trap), false);
+        self.weather = Weather::Trap(trap);
+        self.grows = false;
         [self.has_mirror, self.has_waves] = [trap == Trap::UnfinishedReturn; 2];
         let adopts = matches!(trap, Trap::SlowPreparation | Trap::LostStep);
         self.is_live = self.has_waves || adopts;
@@ -113,9 +114,11 @@ impl Scenario {
         if trap == Trap::LateFence {
             // Only a mirror that is no super user takes the denial of the fence away.
             for setup in &mut self.setups.0 {
-                (setup.has_authorizer, setup.is_super_user) = (true, false);
+                setup.has_authorizer = true;
+                setup.is_super_user = false;
             }
-            (self.fences, self.returns) = (true, true);
+            self.fences = true;
+            self.returns = true;
         }
     }
 

@@ -85,7 +85,8 @@ impl World {
     }
 
     fn configure(&mut self) {
-        let (name, (key, value)) = (self.any_topic(), pick(&mut self.random, &CONFIGS));
+        let name = self.any_topic();
+        let (key, value) = pick(&mut self.random, &CONFIGS);
         self.clusters[Side::Old]
             .topics
             .get_mut(name)
@@ -97,7 +98,8 @@ impl World {
 
     fn arrange(&mut self, situation: Situation) {
         let name = self.any_topic();
-        let ([old, new], first) = (&mut self.clusters.0, Partition::new(name, 0));
+        let [old, new] = &mut self.clusters.0;
+        let first = Partition::new(name, 0);
         match situation {
             Situation::Ordinary => {}
             Situation::DeletedStart => {
@@ -114,7 +116,8 @@ impl World {
             }
             Situation::EarlyConsumer => {
                 let group = new.groups.entry(GROUP.to_owned()).or_default();
-                (group.has_consumer, group.protocol_type) = (true, "consumer".into());
+                group.has_consumer = true;
+                group.protocol_type = "consumer".into();
             }
             Situation::OffsetBeyondEnd => {
                 old.consume(GROUP, &first, 1_000);
@@ -126,13 +129,17 @@ impl World {
                     self.write(Side::New, &first, false);
                 }
             }
-            Situation::NoAuthorizer => (new.setup.has_authorizer, new.acls) = (false, BTreeSet::new()),
+            Situation::NoAuthorizer => {
+                new.setup.has_authorizer = false;
+                new.acls = BTreeSet::new();
+            }
         }
     }
 
     /// Returns true if the topics have moved.
     fn check_and_run(&mut self, must_pass: bool) -> bool {
-        let (before, id) = (self.contents(), self.launch(Action::Run, None));
+        let before = self.contents();
+        let id = self.launch(Action::Run, None);
         self.await_all();
         let Some(exit) = self.processes[id].exit.clone() else { return false };
         let is_approved = self.processes[id].approval.get().is_some();

@@ -62,7 +62,11 @@ fn dial(side: Side, node: i32) -> io::Result<Connection> {
     if is_down(side) {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
-    let (sending, received, reader, is_closed, is_dropped) = Default::default();
+    let sending = Default::default();
+    let received = Default::default();
+    let reader = Default::default();
+    let is_closed = Default::default();
+    let is_dropped = Default::default();
     let id = SOCKETS.with_borrow_mut(|sockets| {
         sockets.all.push(Socket { side, sending, received, reader, is_closed, is_dropped });
         sockets.all.len() - 1

@@ -22,7 +22,8 @@ impl World {
     pub(crate) fn play_starting_mirror(&mut self) {
         if !self.random.one_in(4) {
             // This leaves topics without a claim, like the placeholders of a wave.
-            let (name, id) = (self.any_topic(), self.launch(Action::Run, None));
+            let name = self.any_topic();
+            let id = self.launch(Action::Run, None);
             self.run_until(PATIENCE, |world| world.clusters[Side::New].topics.contains_key(name));
             self.end(id, Exit::Killed);
         }

@@ -130,7 +130,8 @@ impl World {
     }
 
     fn commit_late(&mut self) {
-        let (id, receipts) = (self.launch(Action::Run, None), format!("{RECEIPT_PREFIX}{GROUP}"));
+        let id = self.launch(Action::Run, None);
+        let receipts = format!("{RECEIPT_PREFIX}{GROUP}");
         self.run_until(PATIENCE, |world| world.clusters[Side::New].groups.contains_key(&receipts));
         self.spring(id, Strike::at(Phase::Copying, "OffsetCommit", Fault::LateRequest));
         let has_offsets = |world: &Self| {
@@ -206,7 +207,8 @@ impl World {
         let late = self.begin_slow_preparation();
         self.spring(late, Strike::at(Phase::Checking, "Route", Fault::Before(Signal::Suspend)));
         self.live.slow_command = None;
-        let (step, id) = (self.route_step(), self.launch(Action::Run, None));
+        let step = self.route_step();
+        let id = self.launch(Action::Run, None);
         self.run_until(PATIENCE, |world| world.route_step() > step);
         // Otherwise the winner's next step would end the late command anyway.
         self.processes[id].is_paused = true;

@@ -61,8 +61,15 @@ impl World {
         journal.note(format_args!("{scenario:?}"));
         journal.count(format!("weather: {:?}", scenario.weather));
         let clusters = Both(Side::ALL.map(|side| Cluster::new(side, scenario.setups[side])));
-        let (processes, links, applications, ledgers, outages, failures, waiting) = Default::default();
-        let (source, events) = (Side::Old, [(TICK, vec![Event::Tick])].into());
+        let processes = Default::default();
+        let links = Default::default();
+        let applications = Default::default();
+        let ledgers = Default::default();
+        let outages = Default::default();
+        let failures = Default::default();
+        let waiting = Default::default();
+        let source = Side::Old;
+        let events = [(TICK, vec![Event::Tick])].into();
         Self {
             scenario,
             random,
@@ -134,9 +141,11 @@ impl World {
     }
 
     fn step(&mut self, id: usize) {
-        let (process, next) = (&mut self.processes[id], *self.events.keys().next().unwrap());
+        let process = &mut self.processes[id];
+        let next = *self.events.keys().next().unwrap();
         if process.is_running() && process.resumes <= now() && process.clock.max(now()) < next {
-            let (packets, at) = (process.step(next), process.clock);
+            let packets = process.step(next);
+            let at = process.clock;
             packets.into_iter().for_each(|packet| self.schedule(at, Event::Write { process: id, packet }));
         }
     }

@@ -9,7 +9,8 @@ fn configure(_: Keys) -> Result<(), String> {
 
 fn judge(_: &(), record: Record) -> Verdict {
     let Some(&[0, a, b, c, d, ..]) = record.value.as_deref() else { return Verdict::Accept };
-    let (id, topic) = (u32::from_be_bytes([a, b, c, d]), registry::topic());
+    let id = u32::from_be_bytes([a, b, c, d]);
+    let topic = registry::topic();
     let subject = registry::has_subject(id, &format!("{topic}-value"));
     let format = registry::get(id).map(|schema| schema.format);
     Verdict::refuse(format!("{topic} {format:?} {subject:?} {}", registry::fingerprint(id).is_ok()))

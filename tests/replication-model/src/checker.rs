@@ -98,7 +98,8 @@ impl Hasher for Mixer {
             * u128::from(value ^ 0xd6e8_feb8_6659_fd93);
         let [low, high] = [0, 64].map(|shift| (product >> shift) & u128::from(u64::MAX));
         self.hash = u64::try_from(low ^ high).unwrap_or_default();
-        (self.word, self.bytes) = (0, 0);
+        self.word = 0;
+        self.bytes = 0;
     }
 }
 
@@ -191,7 +192,9 @@ pub fn check<M: Model>(model: &M, states_max: usize) -> Report<M::Action, M::Vio
         settled: Vec::new(),
         events: [None; 32],
     };
-    let (mut open, mut actions, mut next) = (VecDeque::from([model.start()]), Vec::new(), 0);
+    let mut open = VecDeque::from([model.start()]);
+    let mut actions = Vec::new();
+    let mut next = 0;
     search.visit(&open[0], Visit { from: 0, action: None, events: 0 });
     while let Some(state) = open.pop_front() {
         let from = next;

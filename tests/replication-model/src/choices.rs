@@ -51,7 +51,8 @@ impl Scene {
 
     fn faults(&self, state: &State, actions: &mut Vec<Action>) {
         let source = &state.source;
-        let (log, next) = (&source.log, source.epoch + 1);
+        let log = &source.log;
+        let next = source.epoch + 1;
         match self.source {
             Elections::None => {}
             Elections::Clean if log.end == self.offsets => {}
@@ -117,7 +118,8 @@ impl Scene {
 
     fn leads(&self, state: &State, node: Node, actions: &mut Vec<Action>) {
         let replica = state.replica(node);
-        let (lead, source) = (&replica.lead, &state.source.log);
+        let lead = &replica.lead;
+        let source = &state.source.log;
         if self.kinds[usize::from(node)] == Kind::Host {
             if self.next_write(state, node).is_some() {
                 actions.push(Action::Write(node));
@@ -148,7 +150,8 @@ impl Scene {
 
     /// The ISR that a leader proposes because of one follower.
     fn proposal(&self, state: &State, node: Node, other: Node) -> Option<Action> {
-        let (replica, follower) = (state.replica(node), state.replica(other));
+        let replica = state.replica(node);
+        let follower = state.replica(other);
         let lead = &replica.lead;
         if lead.isr.has(other) {
             // Followers that fetch get time to catch up.

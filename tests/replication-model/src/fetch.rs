@@ -56,7 +56,8 @@ fn epochs(kind: Kind, replica: &Replica) -> Epochs {
 
 /// A host's response for an epoch: the largest one of its log that is not above `asked`, and where it ends.
 pub fn end_in_host(log: &Log, asked: Number) -> EpochEnd<Number, Number> {
-    let (epochs, end) = (log.epochs(), log.batches_end());
+    let epochs = log.epochs();
+    let end = log.batches_end();
     let latest = epochs.latest().map_or(asked, |latest| latest.min(asked));
     epochs.end_of(latest, end).unwrap_or(EpochEnd { epoch: asked, end })
 }

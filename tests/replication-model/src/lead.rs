@@ -23,7 +23,8 @@ pub enum Write {
 impl Scene {
     /// Returns what a leading host does with the mirror's next write. `None` if it refuses the write or there is none.
     pub fn next_write(&self, state: &State, node: Node) -> Option<Write> {
-        let (replica, source) = (state.replica(node), &state.source.log);
+        let replica = state.replica(node);
+        let source = &state.source.log;
         let current = state.partition.leader == Some(node) && state.partition.epoch == replica.epoch;
         if replica.lead.isr.len() < self.settings.min_in_sync {
             return None;
@@ -100,7 +101,8 @@ impl Turn<'_> {
         let replica = self.state.replica_mut(node);
         let new_epoch = replica.epoch != partition.epoch;
         let has_led = replica.leads(node);
-        (replica.leader, replica.epoch) = (partition.leader, partition.epoch);
+        replica.leader = partition.leader;
+        replica.epoch = partition.epoch;
         if new_epoch {
             replica.failed = false;
         }
@@ -206,7 +208,8 @@ impl Turn<'_> {
         if let Some(batch) = batch {
             replica.epochs.assign(batch.epoch(), offset);
         }
-        let (epoch, end) = (replica.epoch, replica.log.end);
+        let epoch = replica.epoch;
+        let end = replica.log.end;
         if epoch > self.state.writer.0 {
             self.state.writer = (epoch, offset);
         }

@@ -135,7 +135,8 @@ impl Log {
     /// The end of the part that two logs have in common, as far as neither has deleted it. Like a comparison of leader epochs,
     /// this finds no difference below a batch that both have.
     pub fn common_end(&self, other: &Self) -> Number {
-        let (start, end) = (self.start.max(other.start), self.end.min(other.end));
+        let start = self.start.max(other.start);
+        let end = self.end.min(other.end);
         let is_same = |at: &Number| self.batch(*at) == other.batch(*at);
         let shared = (start..end).rev().find(|at| self.batch(*at).is_some() && is_same(at));
         (shared.unwrap_or(start)..end).find(|at| !is_same(at)).unwrap_or(end)

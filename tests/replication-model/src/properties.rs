@@ -72,7 +72,8 @@ fn holds(log: &Log, source: &Source, end: Number) -> bool {
 
 /// Returns true if two logs share a batch, but not everything from `start` up to it. A batch of the source has only one past.
 fn spliced(one: &Log, other: &Log, start: Number) -> bool {
-    let (start, end) = (one.start.max(other.start).max(start), one.end.min(other.end));
+    let start = one.start.max(other.start).max(start);
+    let end = one.end.min(other.end);
     let same = |at: &u8| one.batch(*at) == other.batch(*at);
     let shared = (start..end).rev().find(|at| same(at) && one.batch(*at).is_some());
     shared.is_some_and(|shared| !(start..shared).all(|at| same(&at)))

@@ -180,7 +180,8 @@ impl Scene {
         let mut replicas = [Replica::default(); REPLICAS];
         for replica in &mut replicas[..self.kinds.len()] {
             replica.running = true;
-            (replica.leader, replica.epoch) = (Some(0), partition.epoch);
+            replica.leader = Some(0);
+            replica.epoch = partition.epoch;
         }
         replicas[0].lead.isr = partition.isr;
         let mut log = Log::default();

@@ -122,7 +122,8 @@ impl State {
 
     /// Returns true if the controller has decided something that concerns a running replica and that it does not know.
     pub fn must_learn(&self, node: Node) -> bool {
-        let (replica, partition) = (self.replica(node), &self.partition);
+        let replica = self.replica(node);
+        let partition = &self.partition;
         let lead = &replica.lead;
         let isr = partition.leader == Some(node) && (lead.isr != partition.isr || lead.proposed.is_some());
         replica.running && ((replica.leader, replica.epoch) != (partition.leader, partition.epoch) || isr)

@@ -17,8 +17,8 @@ impl Action {
     fn words(self) -> (&'static str, Vec<(&'static str, u8)>) {
         match self {
             Self::SourceElection { start, kept, epoch, end } => {
-                let (start, others) =
-                    (start.map(|start| ("start", start)), [("kept", kept), ("epoch", epoch), ("end", end)]);
+                let start = start.map(|start| ("start", start));
+                let others = [("kept", kept), ("epoch", epoch), ("end", end)];
                 ("source-election", start.into_iter().chain(others).collect())
             }
             Self::SourceRetention => ("source-retention", vec![]),
@@ -150,7 +150,8 @@ pub fn print(scene: &Scene, run: &[Action]) -> String {
         if let Some(violation) = turn.violation {
             text += &format!("  violates {violation:?}\n");
         }
-        (state, known) = (turn.state, next);
+        state = turn.state;
+        known = next;
     }
     text
 }
@@ -163,7 +164,9 @@ pub fn parse(text: &str) -> Result<Vec<Action>, String> {
 
 /// Returns a random run. The same seed gives the same run.
 pub fn sample(scene: &Scene, seed: u64, steps: usize) -> Vec<Action> {
-    let (mut state, mut run, mut random) = (scene.start(), Vec::new(), seed.wrapping_mul(2).wrapping_add(1));
+    let mut state = scene.start();
+    let mut run = Vec::new();
+    let mut random = seed.wrapping_mul(2).wrapping_add(1);
     let mut actions = Vec::new();
     for _ in 0..steps {
         actions.clear();

@@ -102,10 +102,12 @@ fn every_property_can_be_violated() {
         Violation::HighWatermarkTruncated,
     );
     for (scene, text, violation) in [two_leaders, truncated] {
-        let (mut state, mut last) = (scene.start(), None);
+        let mut state = scene.start();
+        let mut last = None;
         for action in trace::parse(text).expect("steps") {
             let turn = scene.turn(&state, action);
-            (state, last) = (turn.state, turn.violation);
+            state = turn.state;
+            last = turn.violation;
         }
         assert_eq!(last, Some(violation), "{}", trace::print(&scene, &trace::parse(text).expect("steps")));
     }

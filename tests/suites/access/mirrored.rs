@@ -29,7 +29,8 @@ struct Pair {
 
 /// Mirrors from a broker that another test has started.
 pub(super) fn security_settings_are_copied(kafka: &Side) -> anyhow::Result<()> {
-    let (home, folder) = (Home::new()?, tempfile::tempdir()?);
+    let home = Home::new()?;
+    let folder = tempfile::tempdir()?;
     let login = folder.path().join("login.properties");
     std::fs::write(
         &login,
@@ -144,7 +145,8 @@ impl Pair {
     /// Waits until the target has exactly these ACLs and quotas.
     fn reaches(&self, acls: &BTreeSet<Acl>, rates: &[(&str, f64)]) -> anyhow::Result<()> {
         let rates = rates.iter().map(|(user, value)| (rate(user), *value)).collect();
-        let (expected, mut found) = (Some((acls.clone(), rates)), None);
+        let expected = Some((acls.clone(), rates));
+        let mut found = None;
         let reached = wait_for("ACLs and quotas", PATIENCE, || {
             found = Some((
                 self.runtime.block_on(self.target.acls())?,
@@ -179,7 +181,9 @@ fn copied(more: &[Acl]) -> BTreeSet<Acl> {
 }
 
 fn acl(allows: bool, user: &str, topic: &str) -> Acl {
-    let (name, principal, host) = (topic.to_owned(), format!("User:{user}"), "*".to_owned());
+    let name = topic.to_owned();
+    let principal = format!("User:{user}");
+    let host = "*".to_owned();
     Acl { resource: Acl::TOPIC, name, is_prefix: false, principal, host, operation: READ, allows }
 }
 

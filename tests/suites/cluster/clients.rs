@@ -70,7 +70,8 @@ pub(super) fn each_writes(bootstrap: &str, (topic, index): (&str, i32)) -> anyho
 
 /// Runs the programs of all installed families at the same time, and returns the records that they printed.
 fn each(line: impl Fn(&str) -> String + Sync) -> anyhow::Result<Vec<(&'static str, Vec<Record>)>> {
-    let (families, line) = (tools::families(FAMILIES, program)?, &line);
+    let families = tools::families(FAMILIES, program)?;
+    let line = &line;
     thread::scope(|scope| {
         let start = |(family, program): (&'static str, Tool)| {
             (family, scope.spawn(move || run(family, &program, &line(family))))

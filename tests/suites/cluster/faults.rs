@@ -99,7 +99,8 @@ fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()
     let trial = Trial { replicas, ..trial };
     let second_home =
         Home::new()?.arguments(&["--join", &trial.kafka.bootstrap(), "--node-id", &SECOND.to_string()]);
-    let (second, home) = (second_home.start()?, Home::new()?);
+    let second = second_home.start()?;
+    let home = Home::new()?;
     let source = home.start()?;
     source.create_topic(LIVE, 1, &["retention.ms=-1"])?;
     source.create_topic(GROWING, 1, &["retention.ms=-1"])?;
@@ -107,7 +108,8 @@ fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()
     let mirror = Copying::start(&source, [&trial.host, &second], replicas)?;
     let Some(member) = Member::start(&trial.kafka.bootstrap(), LIVE)? else { return Ok(()) };
     let producer = Producer::start(trial.kafka.addresses(), "unrelated")?;
-    let (seen, topics) = (BTreeSet::new(), BTreeMap::from([(GROWING.to_owned(), 1)]));
+    let seen = BTreeSet::new();
+    let topics = BTreeMap::from([(GROWING.to_owned(), 1)]);
     let mut rounds =
         Rounds { trial, second_home, second, home, source, mirror, producer, topics, away: None, seen };
     let done =
@@ -242,8 +244,8 @@ impl Rounds {
 
     /// Adds a partition with a record at the source.
     fn grow(&mut self) -> anyhow::Result<()> {
-        let (client, count) =
-            (Client::connect(self.source.address())?, self.topics.entry(GROWING.to_owned()).or_default());
+        let client = Client::connect(self.source.address())?;
+        let count = self.topics.entry(GROWING.to_owned()).or_default();
         let topic = CreatePartitionsTopic::default().with_name(TopicName(StrBytes::from_static_str(GROWING)));
         client.call(
             &CreatePartitionsRequest::default()
@@ -269,7 +271,8 @@ impl Rounds {
 
     /// Waits for a phase, some of which need a new topic. Returns the topic that is in this phase.
     fn enter<'a>(&mut self, phase: Phase, topic: &'a str, random: &mut Random) -> anyhow::Result<&'a str> {
-        let (first, all) = (self.trial.replicas + 1, self.trial.replicas + 2);
+        let first = self.trial.replicas + 1;
+        let all = self.trial.replicas + 2;
         let is_entered = |partition: &MetadataResponsePartition| match phase {
             Phase::Raising => partition.replica_nodes.iter().any(|node| node.0 >= SPARE),
             Phase::Adding => {

@@ -60,7 +60,8 @@ fn sized(offsets: std::ops::Range<i64>, bytes: usize) -> anyhow::Result<Vec<u8>>
 
 impl Trial {
     fn a_fenced_host_creates_a_copy_when_it_is_back(&mut self) -> anyhow::Result<()> {
-        let (host, broker) = (Client::connect(self.host.address())?, self.stock_broker()?);
+        let host = Client::connect(self.host.address())?;
+        let broker = self.stock_broker()?;
         let has_host = |expected: bool| {
             wait_for("list of brokers", PATIENCE, || {
                 let brokers = broker.call(&MetadataRequest::default())?.brokers;
@@ -84,7 +85,8 @@ impl Trial {
     fn responses_fit_into_segments(&mut self) -> anyhow::Result<()> {
         let mut log = sized(0..6, 600_000)?;
         self.copy_with("large", &log, 6)?;
-        let (large, tag) = (sized(6..7, 1_500_000)?, order((6, 1), (0, 7), 1));
+        let large = sized(6..7, 1_500_000)?;
+        let tag = order((6, 1), (0, 7), 1);
         self.is_refused("large", (&tag, &large), NOT_ENOUGH_REPLICAS, "broker 2 cannot store a batch of")?;
         self.is_never_given_up("large")?;
         // The follower may learn of a change later than the host, and then needs a new leader epoch.
@@ -210,7 +212,8 @@ impl Trial {
     /// Checks that no follower has failed to append a response. Kafka's warning "marked as failed" does not show this: a follower also
     /// logs it whenever its leader learns of a new leader epoch first, and continues with that epoch.
     fn is_never_given_up(&self, topic: &str) -> anyhow::Result<()> {
-        let (log, text) = (self.kafka.log(), format!("while processing data for partition {topic}-0 "));
+        let log = self.kafka.log();
+        let text = format!("while processing data for partition {topic}-0 ");
         let failure: Vec<&str> = log.lines().skip_while(|line| !line.contains(&text)).take(5).collect();
         ensure!(failure.is_empty(), "{}", failure.join("\n"));
         Ok(())
@@ -245,7 +248,8 @@ impl Trial {
         (tag, batches): (&RequestTag, &[u8]),
         is_expected: impl Fn(&Response) -> bool,
     ) -> anyhow::Result<()> {
-        let (client, mut last) = (Client::connect(self.host.address())?, String::new());
+        let client = Client::connect(self.host.address())?;
+        let mut last = String::new();
         let answered = wait_for("expected response", PATIENCE, || {
             let response = client.produce((topic, 0), Some(tag), batches)?;
             last = format!("{response:?}");

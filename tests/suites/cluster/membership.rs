@@ -54,7 +54,8 @@ impl Trial {
     /// Lowers `min.insync.replicas` while a stopped broker is eligible, which raises the partition epoch. The host changes its rack
     /// meanwhile.
     fn replicas_return_after_eligible_ones_are_cleared(&mut self) -> anyhow::Result<()> {
-        let (broker, host) = (self.stock_broker()?, Client::connect(self.host.address())?);
+        let broker = self.stock_broker()?;
+        let host = Client::connect(self.host.address())?;
         self.host.create_topic("elr", 1, &[EXACT, "min.insync.replicas=3"])?;
         // Returns the leader's epoch if the partition has this number of in-sync replicas, and these eligible ones.
         let has = |in_sync: usize, eligible: &[BrokerId]| {

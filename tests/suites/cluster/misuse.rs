@@ -16,8 +16,9 @@ const HOST: (i8, &str) = (4, "100");
 
 impl Trial {
     pub(super) fn misuse_is_refused_or_reported(&mut self) -> anyhow::Result<()> {
-        let (host, broker, epoch) =
-            (Client::connect(self.host.address())?, self.stock_broker()?, 2_000_000_000);
+        let host = Client::connect(self.host.address())?;
+        let broker = self.stock_broker()?;
+        let epoch = 2_000_000_000;
         let code = wait_for("refusal", PATIENCE, || {
             let response =
                 host.produce((COPY.1, 0), Some(&order((0, -1), (0, 1), epoch)), &batch(0, epoch, &["a"])?)?;

@@ -65,7 +65,8 @@ pub(super) fn is_writable(brokers: &[SocketAddr], place: (&str, i32)) -> anyhow:
 /// Waits until each partition of a topic accepts writes, and has all its replicas in sync on stock brokers.
 pub(super) fn is_healthy(brokers: &[SocketAddr], topic: &str) -> anyhow::Result<()> {
     (0..PARTITIONS).try_for_each(|index| is_writable(brokers, (topic, index)))?;
-    let (broker, mut found) = (Client::connect(*brokers.first().context("no broker")?)?, Vec::new());
+    let broker = Client::connect(*brokers.first().context("no broker")?)?;
+    let mut found = Vec::new();
     let is_stock = |nodes: &[BrokerId]| nodes.len() == REPLICAS && nodes.iter().all(|node| node.0 < 100);
     let healthy = wait_for("stock replicas", PATIENCE, || {
         found = partitions(&broker, topic)?;

@@ -61,11 +61,10 @@ impl Trial {
         ];
         verbatim(&mirror)?.success()?;
         for partition in sources::partitions() {
-            let (topic, index) = (partition.topic, u32::try_from(partition.index)?);
-            let (log, start) = (
-                segments::log_bytes(&source.data(), topic, index)?,
-                segments::log_start(&source.data(), topic, index)?,
-            );
+            let topic = partition.topic;
+            let index = u32::try_from(partition.index)?;
+            let log = segments::log_bytes(&source.data(), topic, index)?;
+            let start = segments::log_start(&source.data(), topic, index)?;
             self.is_replicated((topic, index), start, segments::from_offset(&log, start)?)?;
         }
         let removed =
@@ -101,8 +100,8 @@ impl Trial {
 
     /// Returns this number of new producer ids from each broker.
     fn producer_ids(&self, count: usize) -> anyhow::Result<BTreeSet<i64>> {
-        let (mut ids, request) =
-            (BTreeSet::new(), InitProducerIdRequest::default().with_transactional_id(None));
+        let mut ids = BTreeSet::new();
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
         for address in self.kafka.addresses() {
             let broker = Client::connect(address)?;
             let next = || Ok(Some(broker.call(&request)?.producer_id.0).filter(|id| *id >= 0));
@@ -130,7 +129,8 @@ impl Trial {
             return Ok(());
         };
         let old = Client::connect(*source.addresses().first().context("no source")?)?;
-        let (end, server) = (old.latest(("orders", 1))?.0, self.host.bootstrap());
+        let end = old.latest(("orders", 1))?.0;
+        let server = self.host.bootstrap();
         kcat.succeed_with(
             &["-P", "-b", &server, "-t", "orders", "-p", "1", "-X", "enable.idempotence=true"],
             b"a\n",
@@ -180,7 +180,8 @@ impl Trial {
 
     /// Runs every client family before, during and after a promotion, with the host as its only bootstrap server.
     fn every_client_continues(&self) -> anyhow::Result<()> {
-        let (bootstrap, place @ (topic, _)) = (self.host.bootstrap(), ("busy", 0));
+        let bootstrap = self.host.bootstrap();
+        let place @ (topic, _) = ("busy", 0);
         self.host.create_topic(topic, 1, &[EXACT, "retention.ms=-1"])?;
         self.write(topic, &order((0, -1), (0, 1), 1), &batch(0, 1, &["a"])?)?;
         let before = each_reads(&bootstrap, place, 1)?;
@@ -188,7 +189,8 @@ impl Trial {
         let record = NewRecord::new(0, 0).value(b"b");
         let last = BatchBuilder::new(1).leader_epoch(1).producer(HIGH_ID, 0, 0).record(record).build()?;
         self.write(topic, &order((1, 1), (0, 2), 1), &last)?;
-        let (host, command) = (&self.host, ["promote", topic]);
+        let host = &self.host;
+        let command = ["promote", topic];
         let during = std::thread::scope(|scope| {
             let promotion = scope.spawn(|| host.verbatim(&command, b"")?.success());
             wait_for("promotion", PATIENCE, || {

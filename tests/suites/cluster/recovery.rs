@@ -56,7 +56,8 @@ fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> 
     let Some(home) = Home::new()?.small_disk(64 << 20)? else { return Ok(()) };
     let Some(kafka) = Kafka::start_with(1, &[LIVELY, &[PATIENT]].concat())? else { return Ok(()) };
     let home = home.arguments(&["--join", &kafka.bootstrap(), "--node-id", &NODE.to_string()]);
-    let (host, broker) = (home.start()?, Client::connect(*kafka.addresses().first().context("no broker")?)?);
+    let host = home.start()?;
+    let broker = Client::connect(*kafka.addresses().first().context("no broker")?)?;
     // The host lacks no record, so it is in sync again just after it has given up the leadership.
     let is_led_by = |leader: i32| {
         wait_for(&format!("leader {leader}"), PATIENCE, || {
@@ -65,7 +66,8 @@ fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> 
             Ok(super::partitions(&broker, "full")?.first().is_some_and(is_led).then_some(()))
         })
     };
-    let (tag, large) = (order((0, -1), (0, 1), 1), batch(0, 1, &[&"x".repeat(100_000)])?);
+    let tag = order((0, -1), (0, 1), 1);
+    let large = batch(0, 1, &[&"x".repeat(100_000)])?;
     let done = (|| {
         host.create_topic("full", 1, &[EXACT])?;
         is_led_by(NODE)?;
@@ -87,7 +89,9 @@ impl Trial {
     fn ordinary_topics_leave_a_stopped_host(&mut self) -> anyhow::Result<()> {
         let home =
             Home::new()?.arguments(&["--join", &self.kafka.bootstrap(), "--node-id", &SECOND.to_string()]);
-        let (second, broker, brokers) = (home.start()?, self.stock_broker()?, self.kafka.addresses());
+        let second = home.start()?;
+        let broker = self.stock_broker()?;
+        let brokers = self.kafka.addresses();
         wait_for("second host", PATIENCE, || Ok((broker.brokers()? == 5).then_some(())))?;
         second.signal(Signal::STOP)?;
         // The controller still counts the host as running, so it becomes the only leader.
@@ -133,12 +137,13 @@ impl Trial {
 
     /// Lets a creation fail between the topic and its record.
     fn an_interrupted_creation_is_completed(&mut self) -> anyhow::Result<()> {
-        let (home, mut operator) =
-            (Home::new()?, Operator::start(&self.kafka.listener(1, "PLAINTEXT")?.to_string())?);
+        let home = Home::new()?;
+        let mut operator = Operator::start(&self.kafka.listener(1, "PLAINTEXT")?.to_string())?;
         let source = home.start()?;
         source.create_topic("left", 2, &[])?;
         operator.run("set __verbatim max.message.bytes 10")?;
-        let (client, exact) = (Client::connect(self.host.address())?, [("produce.at.offset", "true")]);
+        let client = Client::connect(self.host.address())?;
+        let exact = [("produce.at.offset", "true")];
         let mut names = (0..).map(|number| format!("early-{number}"));
         wait_for("refused record", PATIENCE, || {
             Ok(client.create_topic(&names.next().context("no name")?, 1, &exact).err().map(drop))
@@ -173,8 +178,8 @@ impl Trial {
         let mut config = MirrorConfig::new(from, to);
         config.topics.push(Regex::new(LIVE)?);
         let runtime = Runtime::new()?;
-        let (mirror, writer) =
-            (runtime.block_on(async { Mirror::start(config) }), Writer::start(source.address()));
+        let mirror = runtime.block_on(async { Mirror::start(config) });
+        let writer = Writer::start(source.address());
         self.has(LIVE, |one| one.isr_nodes.len() == 4)?;
         wait_for("copied record", PATIENCE, || {
             Ok(mirror.snapshot().partitions.iter().any(|one| one.end > 0).then_some(()))
@@ -204,7 +209,8 @@ impl Trial {
         ensure!(!status.status.success() && status.stdout.contains("default-0"), "{status}");
         let mut operator = Operator::start(&self.kafka.listener(1, "PLAINTEXT")?.to_string())?;
         operator.run("set __verbatim min.insync.replicas 3")?;
-        let (client, exact) = (Client::connect(self.host.address())?, [("produce.at.offset", "true")]);
+        let client = Client::connect(self.host.address())?;
+        let exact = [("produce.at.offset", "true")];
         let mut names = (0..).map(|number| format!("unrecorded-{number}"));
         wait_for("refusal that names the broker", PATIENCE, || {
             let created = client.create_topic(&names.next().context("no name")?, 1, &exact);
@@ -224,7 +230,8 @@ impl Trial {
 
     /// Kills two brokers and a moment later the host, which is therefore the last leader. The first broker is the controller.
     fn a_blackout_with_a_lost_disk_ends(&mut self) -> anyhow::Result<()> {
-        let (before, after) = (batch(0, 1, &["a"])?, batch(1, 1, &["b"])?);
+        let before = batch(0, 1, &["a"])?;
+        let after = batch(1, 1, &["b"])?;
         self.create("dark", "1", Some("2"))?;
         self.has("dark", |one| one.isr_nodes.len() == 3)?;
         let replicas = [NODE, 2, 3].map(BrokerId);

@@ -28,7 +28,8 @@ impl super::Trial {
     /// Checks the running host's folder and a new one. Neither dry run changes a registration.
     pub(super) fn dry_runs_register_no_host(&mut self) -> anyhow::Result<()> {
         let status = || self.host.verbatim(&["cluster", "status"], b"");
-        let (new, before) = (Home::new()?, status()?);
+        let new = Home::new()?;
+        let before = status()?;
         for (home, node) in [(&self.home, super::NODE), (&new, 101)] {
             let mut command = Command::new(programs::verbatim()?);
             command

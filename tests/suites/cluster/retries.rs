@@ -68,7 +68,8 @@ fn run(settings: &[&str], steps: &[(&str, Step)]) -> anyhow::Result<()> {
     let settings = [LIVELY, &["default.replication.factor=3"], settings].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let source_home = Home::new()?;
-    let (source, runtime) = (source_home.start()?, Runtime::new()?);
+    let source = source_home.start()?;
+    let runtime = Runtime::new()?;
     let mut site = Site { kafka, source, runtime, homes: BTreeMap::new(), hosts: BTreeMap::new() };
     for node in [NODE, SECOND, THIRD] {
         let arguments = ["--join", &site.kafka.bootstrap(), "--node-id", &node.to_string()];
@@ -212,7 +213,8 @@ impl Site {
     }
 
     fn once(&self, topics: &str, hosts: &[i32]) -> anyhow::Result<Output> {
-        let (source, target) = (self.source.bootstrap(), self.addresses(hosts)?.join(","));
+        let source = self.source.bootstrap();
+        let target = self.addresses(hosts)?.join(",");
         verbatim(&["mirror", "--source", &source, "--target", &target, "--topics", topics, "--once"])
     }
 
@@ -230,7 +232,8 @@ impl Site {
     }
 
     fn is_identical(&self, topics: &str) -> anyhow::Result<()> {
-        let (source, target) = (self.source.bootstrap(), self.kafka.bootstrap());
+        let source = self.source.bootstrap();
+        let target = self.kafka.bootstrap();
         verbatim(&["verify", "--source", &source, "--target", &target, "--topics", topics])?
             .success()
             .map(drop)

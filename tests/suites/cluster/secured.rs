@@ -68,9 +68,10 @@ fn a_host_joins_a_secured_cluster() -> anyhow::Result<()> {
     };
     let listeners = file("listeners.properties", &properties)?;
     let login = file("login.properties", &client(folder.path(), "plain.Plain", "broker", "broker's secret"))?;
-    let (internal, clients) = (free_address()?, free_address()?);
-    let (join, listen) =
-        (kafka.listener(1, "INTERNAL")?.to_string(), format!("INTERNAL://{internal},CLIENTS://{clients}"));
+    let internal = free_address()?;
+    let clients = free_address()?;
+    let join = kafka.listener(1, "INTERNAL")?.to_string();
+    let listen = format!("INTERNAL://{internal},CLIENTS://{clients}");
     let secured = ["--listener-config", &listeners, "--join-config", &login, "--join", &join];
     let home = verbatim_tests::host::Home::new()?;
     is_refused(&kafka, &home, &secured[2..], "start it with --authorizer")?;

@@ -149,7 +149,8 @@ impl Trial {
     fn update_one_key(&self, topic: &str, count: i64) -> anyhow::Result<Vec<u8>> {
         let mut log = Vec::new();
         for offset in 0..count {
-            let (before, batch) = (if offset == 0 { -1 } else { 1 }, update(offset)?);
+            let before = if offset == 0 { -1 } else { 1 };
+            let batch = update(offset)?;
             self.write(topic, &order((offset, before), (0, offset + 1), 1), &batch)?;
             log.extend(batch);
             self.is_replicated((topic, 0), 0, &log)?;

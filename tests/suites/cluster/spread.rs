@@ -42,7 +42,8 @@ impl Trial {
         };
         alter(["--add-config", "cordoned.log.dirs=*"], 2)?;
         // This copy now waits for higher leader epochs, which the controller refuses.
-        let (client, batch) = (Client::connect(self.host.address())?, batch(0, 500, &["a"])?);
+        let client = Client::connect(self.host.address())?;
+        let batch = batch(0, 500, &["a"])?;
         client.produce(("racks", 0), Some(&order((0, -1), (0, 1), 500)), &batch)?;
         let count = self.replicas_on_third_broker("cordoned")?;
         ensure!(count == 0, "the cordoned broker has {count} replicas");

@@ -56,7 +56,8 @@ impl Trial {
         let nothing = CreateTopicsRequest::default().with_timeout_ms(30_000);
         wait_for("forwarded request", PATIENCE, || Ok(self.stock_broker()?.call(&nothing).ok()))?;
         create(&broker, TOPIC, &PLACED, false)?;
-        let (addresses, written) = (self.kafka.addresses(), batch(0, -1, &["a"])?);
+        let addresses = self.kafka.addresses();
+        let written = batch(0, -1, &["a"])?;
         let running = addresses.get(..STOPPED - 1).context("no brokers")?;
         for (index, replicas) in (0..).zip(PLACED) {
             wait_for(&format!("write to a partition on {replicas:?}"), PATIENCE, || {
@@ -83,7 +84,8 @@ impl Trial {
 
     /// Lets the host lead a partition whose only data is on a stopped broker, and checks that no empty replica replaces this data.
     pub(super) fn ordinary_topics_keep_their_data(&mut self) -> anyhow::Result<()> {
-        let (name, broker) = (("written", 0), self.stock_broker()?);
+        let name = ("written", 0);
+        let broker = self.stock_broker()?;
         let stopped = *self.kafka.addresses().last().context("no broker")?;
         let running =
             |count| wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == count).then_some(())));

@@ -99,7 +99,8 @@ impl Trial {
     /// Waits until the host leads its copies and all stock brokers are in sync, or until stock brokers lead them.
     fn copies_are_led_by(&self, host: bool) -> anyhow::Result<()> {
         verbatim_tests::wait_for("such leaders", PATIENCE, || {
-            let (live, other) = (self.partitions(LIVE)?, self.partitions("orders")?);
+            let live = self.partitions(LIVE)?;
+            let other = self.partitions("orders")?;
             let settled = live.iter().chain(&other).all(|partition| match partition.leader_id.0 {
                 NODE => host && partition.isr_nodes.len() == 4,
                 leader => !host && leader >= 0,

@@ -54,7 +54,8 @@ fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
 
 /// Checks that a host finds the active controller after a standby, which names no address before Kafka 3.9.
 fn any_controller_may_come_first(kafka: &Kafka) -> anyhow::Result<()> {
-    let (all, home) = (kafka.controllers(), Home::new()?);
+    let all = kafka.controllers();
+    let home = Home::new()?;
     let data = home.data().display().to_string();
     all.split(',').try_for_each(|first| {
         let join =

@@ -22,7 +22,8 @@ const BROKER: usize = 3;
 pub(super) fn a_late_replica_loses_its_fillers(scene: &mut Scene) -> anyhow::Result<()> {
     let home = Home::new()?;
     let host = home.start()?;
-    let (client, mut ends) = (Client::connect(host.address())?, Vec::new());
+    let client = Client::connect(host.address())?;
+    let mut ends = Vec::new();
     for (topic, start) in TOPICS {
         for mut script in Script::create(&client, (topic, 1), start, &[("cleanup.policy", "compact")])? {
             script.age_ms = 60_000;
@@ -55,7 +56,8 @@ pub(super) fn a_late_replica_loses_its_fillers(scene: &mut Scene) -> anyhow::Res
 
 /// Truncates a follower's log. The follower keeps its former high watermark until the next write, which here is a filler.
 pub(super) fn a_truncated_replica_delays_no_filler(scene: &mut Scene) -> anyhow::Result<()> {
-    let (name @ (topic, _), home) = (("truncated", 0), Home::new()?);
+    let name @ (topic, _) = ("truncated", 0);
+    let home = Home::new()?;
     let host = home.start()?;
     let client = Client::connect(host.address())?;
     let scripts = Script::create(&client, (topic, 1), 0, &[("cleanup.policy", "compact")])?;

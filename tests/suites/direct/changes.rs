@@ -17,7 +17,8 @@ pub(super) fn are_followed_or_stop_the_copy(
     source: &Kafka,
     maker: &mut Maker,
 ) -> anyhow::Result<()> {
-    let (followed, replaced) = (("followed", 0), ("replaced", 0));
+    let followed = ("followed", 0);
+    let replaced = ("replaced", 0);
     maker.run_all(
         "create followed 1 1
          create replaced 1 1
@@ -32,7 +33,8 @@ pub(super) fn are_followed_or_stop_the_copy(
          create replaced 1 1
          write replaced 0 2 5 10 client.id=second",
     )?;
-    let (target, copy) = (scene.target.kafka.addresses(), USER.copy_of(followed.0));
+    let target = scene.target.kafka.addresses();
+    let copy = USER.copy_of(followed.0);
     mirror.until("log start 15", |_| Ok(Range::of(&target, (&copy, 0), COMMITTED)?.start == 15))?;
     maker.run("transact followed 0 2 4 commit sixth")?;
     mirror.until_end(followed, 35)?;

@@ -115,7 +115,8 @@ pub(super) fn read(
 /// Checks that a copy has exactly the expected records.
 pub(super) fn same_records(copy: &Range, expected: &[Record], found: &[Record]) -> anyhow::Result<()> {
     let at = expected.iter().zip(found).take_while(|(expected, found)| expected == found).count();
-    let (expected, found) = (expected.get(at), found.get(at));
+    let expected = expected.get(at);
+    let found = found.get(at);
     ensure!(expected == found, "{copy:?} has {found:?}, but the source has {expected:?}");
     Ok(())
 }
@@ -129,7 +130,8 @@ impl Scene {
         user: User,
         names: &[(&str, i32)],
     ) -> anyhow::Result<usize> {
-        let (target, Consumers { java, librdkafka }) = (self.target.kafka.addresses(), &self.consumers);
+        let target = self.target.kafka.addresses();
+        let Consumers { java, librdkafka } = &self.consumers;
         let ranges = |isolation| -> anyhow::Result<Vec<Range>> {
             names.iter().map(|name| Range::of(source, *name, isolation)).collect()
         };

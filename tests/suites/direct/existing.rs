@@ -31,7 +31,8 @@ pub(super) fn only_prefixes_are_continued(scene: &Scene, source: &Kafka) -> anyh
     let [(empty, _), (prefix, _), (other, _), (longer, _)] = TARGET;
     let facts =
         |topics: &[&str]| topics.iter().map(|topic| facts(scene, topic)).collect::<anyhow::Result<Vec<_>>>();
-    let (bootstrap, before) = (source.bootstrap(), facts(&[prefix, other, longer])?);
+    let bootstrap = source.bootstrap();
+    let before = facts(&[prefix, other, longer])?;
     stock_brokers_need_the_option(scene, source)?;
 
     let refused = scene.once(User::Admin, &bootstrap, &format!("--topics {prefix},{other}"))?;

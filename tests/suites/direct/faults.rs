@@ -48,7 +48,8 @@ pub(super) fn run(scene: &mut Scene, count: usize, seed: u64) -> anyhow::Result<
     ensure!(jobs.check(scene)?.is_empty(), "partitions have stopped without a fault\n{}", jobs.log());
     let mut report = BTreeMap::<Fault, (usize, [usize; 2])>::new();
     for (number, fault) in (1..).zip(Fault::sequence(count, &mut random)) {
-        let (began, mut own) = (Instant::now(), Random::new(random.number()));
+        let began = Instant::now();
+        let mut own = Random::new(random.number());
         let stopped = fault.cause(scene, &mut jobs, &mut maker, &mut own).and_then(|()| jobs.check(scene));
         let stopped = stopped.with_context(|| format!("fault {number}, {fault:?}"))?;
         announce(&format!("direct: fault {number}, {fault:?}, took {} s", began.elapsed().as_secs()));
@@ -129,7 +130,8 @@ impl Jobs {
     /// Waits until each mirror reports each partition as stopped, or as caught up while it has the offsets of its source.
     /// Returns the stopped ones.
     fn settle(&self, scene: &Scene) -> anyhow::Result<BTreeMap<Copied, (Kind, Status)>> {
-        let (target, mut stopped) = (scene.target.kafka.addresses(), BTreeMap::new());
+        let target = scene.target.kafka.addresses();
+        let mut stopped = BTreeMap::new();
         for mirror in &self.mirrors {
             let mut left = self.logs.ranges();
             let mut wrong = None;
@@ -160,10 +162,12 @@ impl Jobs {
     fn check(&mut self, scene: &Scene) -> anyhow::Result<BTreeMap<Copied, (Kind, Status)>> {
         let stopped = self.settle(scene)?;
         self.note_promises();
-        let (java, source) = (&scene.consumers.java, [self.logs.host.address()]);
+        let java = &scene.consumers.java;
+        let source = [self.logs.host.address()];
         let ranges: Vec<Range> = self.logs.ranges().into_iter().map(|(_, range)| range).collect();
         let committed = read(java, &source, COMMITTED, &ranges)?;
-        let (mut copies, mut expected) = (Vec::new(), Vec::new());
+        let mut copies = Vec::new();
+        let mut expected = Vec::new();
         for (range, records) in ranges.iter().zip(&committed) {
             for user in USERS {
                 let Some(&end) = self.promised.get(&(user, range.topic.clone(), range.index)) else {

@@ -28,7 +28,8 @@ const MANY: i32 = 100_000;
 
 /// Adds the cases that are difficult only for direct copies, and a group for each user.
 pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Result<()> {
-    let (mut operator, client) = (Operator::start(&kafka.bootstrap())?, bench::client(kafka)?);
+    let mut operator = Operator::start(&kafka.bootstrap())?;
+    let client = bench::client(kafka)?;
     let (batches, aborted) = if soak() { (30, 2_000) } else { (2, 40) };
     operator.run("default log.cleaner.backoff.ms 100")?;
     maker.run_all(&format!(

@@ -35,9 +35,11 @@ pub(super) struct Logs {
 impl Logs {
     /// Creates topics whose names begin with `name`, and writes their first records.
     pub(super) fn start(name: &str, seed: u64) -> anyhow::Result<Self> {
-        let (home, mut random) = (Home::new()?, Random::new(seed));
+        let home = Home::new()?;
+        let mut random = Random::new(seed);
         let host = home.start()?;
-        let (client, mut scripts) = (Client::connect(host.address())?, Vec::new());
+        let client = Client::connect(host.address())?;
+        let mut scripts = Vec::new();
         for (kind, start, policy) in [
             (Kind::Plain, 1 + i64::try_from(random.below(300_000))?, "delete"),
             (Kind::Transactional, 0, "delete"),

@@ -11,9 +11,11 @@ const USER: User = User::Admin;
 
 pub(super) fn mirrors_share_a_job(scene: &Scene, seed: u64) -> anyhow::Result<()> {
     let mut logs = Logs::start("shared", seed)?;
-    let (source, topics) = (logs.host.bootstrap(), logs.topics.clone());
+    let source = logs.host.bootstrap();
+    let topics = logs.topics.clone();
     let start = || scene.start(USER, &source, &topics);
-    let (first, second) = (start()?, start()?);
+    let first = start()?;
+    let second = start()?;
     share(&mut logs, [&first, &second]).context("at the start")?;
 
     first.stop()?;

@@ -36,7 +36,8 @@ pub(super) fn counts_continue(
             .with_context(|| running.texts().concat())
     };
     source.run("create words 2 1\ncreate counts 2 1")?;
-    let (kept, empty) = (TempDir::new()?, TempDir::new()?);
+    let kept = TempDir::new()?;
+    let empty = TempDir::new()?;
 
     // The first process is killed while it counts, which usually leaves a transaction for the second one to abort.
     let running = start(source, &kept)?;

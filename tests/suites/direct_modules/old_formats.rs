@@ -72,7 +72,8 @@ fn old_formats_are_converted() -> anyhow::Result<()> {
 /// Returns a record as the Java program prints it.
 fn line(record: &Record) -> Value {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let (key, value) = (record.key.as_deref().map(hex), record.value.as_deref().map(hex));
+    let key = record.key.as_deref().map(hex);
+    let value = record.value.as_deref().map(hex);
     json!({ "offset": record.offset, "timestamp": record.timestamp, "key": key, "value": value })
 }
 
@@ -92,7 +93,8 @@ fn compact(kafka: &OldKafka, client: &Client) -> anyhow::Result<()> {
 /// Writes batches until the broker stores one with this magic byte and these attributes.
 fn write_as(kafka: &OldKafka, client: &Client, topic: &'static str, kind: (u8, u8)) -> anyhow::Result<()> {
     let time = if kind.1 & LOG_APPEND_TIME == 0 { "CreateTime" } else { "LogAppendTime" };
-    let (format, codec) = (FORMATS[usize::from(kind.0)], CODECS[usize::from(kind.1 & 7)]);
+    let format = FORMATS[usize::from(kind.0)];
+    let codec = CODECS[usize::from(kind.1 & 7)];
     set(
         client,
         topic,
@@ -101,7 +103,8 @@ fn write_as(kafka: &OldKafka, client: &Client, topic: &'static str, kind: (u8, u
     let mut kinds = BTreeSet::new();
     let stored = wait_for("message of this kind", PATIENCE, || {
         let before = segments::log_bytes(&kafka.data(), topic, 0).unwrap_or_default().len();
-        let (own, other) = (format!("own {before}"), format!("other {before}"));
+        let own = format!("own {before}");
+        let other = format!("other {before}");
         let batch = BatchBuilder::new(0)
             .record(NewRecord::new(0, TIMESTAMP_MS + 5).key(b"replaced").value(b"first"))
             .record(NewRecord::new(1, TIMESTAMP_MS).key(own.as_bytes()).value(b""))

@@ -76,7 +76,8 @@ pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
         Ok(growing.texts().concat().contains("cannot be promoted yet").then_some(()))
     })?;
     drop(growing);
-    let (line, end) = (format!("promote {COPY} --quiet-ms 0 --open-transactions wait"), script.range().1);
+    let line = format!("promote {COPY} --quiet-ms 0 --open-transactions wait");
+    let end = script.range().1;
     scene.until_end(COPY, end)?;
     let command = format!("--alter --topic {COPY} --add-config");
     scene.expect(Fixed, &line, 1, &["refused", "kafka-configs.sh", &command, "max.message.bytes=500000"])?;

@@ -70,7 +70,8 @@ pub(super) fn each_difference_is_found(scene: &Scene<'_>) -> anyhow::Result<()> 
 }
 
 pub(super) fn any_topics_are_compared_by_records(scene: &Scene<'_>) -> anyhow::Result<()> {
-    let (name, target) = ("plain", scene.client(User::Admin)?);
+    let name = "plain";
+    let target = scene.client(User::Admin)?;
     let batch = |records| {
         let records = (0..records).map(|delta| NewRecord::new(delta, TIME).value(b"v"));
         records.fold(BatchBuilder::new(0), BatchBuilder::record).build().map_err(|error| anyhow!("{error:?}"))

@@ -35,7 +35,8 @@ pub(super) fn compare(
         })?;
         let views = sources.iter().zip(&sources_left).zip(copies.iter().zip(&copies_left));
         for ((topic, name), (source, copy)) in partitions().zip(views) {
-            let (check, limit) = (format!("retention of round {round}"), limit(topic, round));
+            let check = format!("retention of round {round}");
+            let limit = limit(topic, round);
             findings.add(&format!("{check} at the source"), name, check_kept(limit, source));
             findings.add(&check, name, check_kept(limit, copy));
             if !topic.has_transactions && topic.policy.contains("delete") {
@@ -91,7 +92,8 @@ fn check_removed(topic: &Topic, limit: i64, View { start, end, records, .. }: &V
         let hours =
             expired.iter().map(|record| record.timestamp / HOUR - first.timestamp / HOUR).max().unwrap_or(0);
         let bytes: usize = expired.iter().map(|record| record.bytes).sum();
-        let (segment, disorder) = (topic.segment_ms / HOUR, topic.disorder);
+        let segment = topic.segment_ms / HOUR;
+        let disorder = topic.disorder;
         ensure!(
             hours <= 2 * segment + disorder && bytes <= 2 * SEGMENT_BYTES,
             "expired records of {hours} h and {bytes} bytes remain from offset {start} on, with segments of {segment} h and a disorder of {disorder} h"

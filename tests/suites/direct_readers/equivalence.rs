@@ -24,7 +24,8 @@ pub(super) struct Truth<'a> {
 
 impl<'a> Truth<'a> {
     pub(super) fn read(readers: &Readers, source: &Side, topics: &'a [Topic]) -> anyhow::Result<Vec<Self>> {
-        let (mut views, mut truths) = (readers.committed(source, topics)?.into_iter(), Vec::new());
+        let mut views = readers.committed(source, topics)?.into_iter();
+        let mut truths = Vec::new();
         for topic in topics {
             let mut random = topic.random.clone();
             for (index, view) in (0..topic.partitions).zip(&mut views) {
@@ -142,12 +143,15 @@ pub(super) fn compare(
     for reader in &readers.all {
         for isolation in reader.isolation_levels() {
             // Without open transactions, the isolation level has no effect on a search.
-            let (who, searches) = (format!("{} with {isolation}", reader.name), *isolation != COMMITTED);
+            let who = format!("{} with {isolation}", reader.name);
+            let searches = *isolation != COMMITTED;
             let queries = Vec::from_iter(truths.iter().map(|truth| {
                 Query::new(truth.name(), truth.view.records.last(), if searches { &truth.times } else { &[] })
             }));
             let [sources, copies] = both(sides, |side| reader.read(side, isolation, &queries))?;
-            let (mut partitions, mut records, mut excuses) = (0, 0, BTreeSet::new());
+            let mut partitions = 0;
+            let mut records = 0;
+            let mut excuses = BTreeSet::new();
             for ((truth, markers), (source, copy)) in
                 truths.iter().zip(markers).zip(sources.iter().zip(&copies))
             {

@@ -69,7 +69,8 @@ impl Side {
     pub(super) fn ends(&self, name: Name<'_>) -> anyhow::Result<(i64, i64)> {
         wait_for("end of the transactions", PATIENCE, || {
             at_leader(&self.kafka.addresses(), name, |leader| {
-                let (start, stable) = (leader.earliest(name)?.0, leader.stable(name)?);
+                let start = leader.earliest(name)?.0;
+                let stable = leader.stable(name)?;
                 Ok((stable == leader.latest(name)?.0).then_some((start, stable)))
             })
         })
@@ -78,7 +79,8 @@ impl Side {
     /// Returns the headers of the batches that a consumer gets from the log start on.
     pub(crate) fn batches(&self, name: Name<'_>) -> anyhow::Result<Vec<Header>> {
         at_leader(&self.kafka.addresses(), name, |leader| {
-            let (start, mut headers) = (leader.earliest(name)?.0, Vec::new());
+            let start = leader.earliest(name)?.0;
+            let mut headers = Vec::new();
             loop {
                 let fetched =
                     leader.fetch(name, headers.last().and_then(Header::next_offset).unwrap_or(start))?;
@@ -109,7 +111,8 @@ impl Side {
 
     /// Waits until the cleaner has compacted all but the last record.
     pub(super) fn wait_until_clean(&self, name @ (topic, index): Name<'_>) -> anyhow::Result<()> {
-        let ((start, end), prefix) = (self.ends(name)?, format!("{topic} {index} "));
+        let (start, end) = self.ends(name)?;
+        let prefix = format!("{topic} {index} ");
         wait_for(&format!("compaction of {name:?} up to {end}"), PATIENCE, || {
             let checkpoints = fs::read_to_string(self.kafka.data().join("cleaner-offset-checkpoint"))?;
             let cleaned = checkpoints.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok());

@@ -50,7 +50,8 @@ fn write(source: &Side, topic: &Topic, index: i32, round: i64, random: &mut Rand
 /// Deletes the start of a log: maybe in the first partition, inside a batch in the second, and often everything in the third.
 fn trim(source: &Side, topic: &Topic, index: i32, random: &mut Random) -> anyhow::Result<()> {
     let name = (topic.name.as_str(), index);
-    let (mut batches, (_, end)) = (source.batches(name)?, source.ends(name)?);
+    let mut batches = source.batches(name)?;
+    let (_, end) = source.ends(name)?;
     let stored: i64 = batches.iter().map(|batch| i64::from(batch.record_count)).sum();
     ensure!((stored < end) == topic.is_compacted(), "{name:?} has {stored} records before offset {end}");
     batches.retain(|batch| batch.last_offset_delta > 0);
@@ -72,7 +73,8 @@ pub(super) fn compact_both(sides: [&Side; 2], topics: &[Topic]) -> anyhow::Resul
 }
 
 fn compact(side: &Side, topics: &[Topic], round: i64, now: i64) -> anyhow::Result<()> {
-    let (names, compacted) = (compacted_names(topics), || topics.iter().filter(|topic| topic.is_compacted()));
+    let names = compacted_names(topics);
+    let compacted = || topics.iter().filter(|topic| topic.is_compacted());
     // A broker shows a config before its logs use it, but it applies changes in order.
     side.run(&format!("set {names} segment.ms 2\nset {names} segment.ms 1"))?;
     for topic in compacted() {

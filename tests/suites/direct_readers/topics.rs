@@ -91,7 +91,8 @@ impl Topic {
 
     /// Returns the commands that write a round to a partition. Transactions overlap each other and plain batches.
     pub(super) fn round(&self, index: i32, round: i64, random: &mut Random) -> String {
-        let (mut commands, mut open) = (Vec::new(), BTreeSet::new());
+        let mut commands = Vec::new();
+        let mut open = BTreeSet::new();
         for left in (1..ROUND_HOURS).rev() {
             let codec = self.codecs.get(random.index(self.codecs.len())).unwrap_or(&"none");
             // Every round has both results, whatever the seed is.

@@ -33,7 +33,8 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
 }
 
 fn a_shortened_value_is_refused_until_it_is_accepted(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic) = (relay(scene, shortens)?, "fixed.clamped");
+    let relay = relay(scene, shortens)?;
+    let topic = "fixed.clamped";
     scene.fill(topic, Kind::Plain)?;
     scene.old.run(&format!("set {topic} retention.ms 3000000000"))?;
     let remedy = "--target-config retention.ms=2000000000";
@@ -50,7 +51,8 @@ fn a_shortened_value_is_refused_until_it_is_accepted(scene: &Scene) -> anyhow::R
 }
 
 fn a_late_value_is_tried_before_the_cut_over(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic) = (relay(scene, shortens)?, "configs.late");
+    let relay = relay(scene, shortens)?;
+    let topic = "configs.late";
     scene.fill(topic, Kind::Plain)?;
     let mut running = scene.migrate(&relay, &format!("--topics {topic} --quiet-ms 500"))?;
     running.reaches("waiting")?;
@@ -64,7 +66,8 @@ fn a_late_value_is_tried_before_the_cut_over(scene: &Scene) -> anyhow::Result<()
 }
 
 fn a_fixed_config_is_accepted_with_the_named_option(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic) = (scene.relay(Profile::msk_serverless())?, "configs.fixed");
+    let relay = scene.relay(Profile::msk_serverless())?;
+    let topic = "configs.fixed";
     scene.fill(topic, Kind::Plain)?;
     scene.old.run(&format!("set {topic} delete.retention.ms 5000\nset {topic} min.compaction.lag.ms 0"))?;
     let remedy = "--target-config delete.retention.ms=86400000";
@@ -173,7 +176,8 @@ fn a_promotion_ends_with_a_writable_topic(scene: &Scene) -> anyhow::Result<()> {
 }
 
 fn a_reset_does_not_change_timestamps(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic) = (scene.relay(Profile::default())?, "configs.reset");
+    let relay = scene.relay(Profile::default())?;
+    let topic = "configs.reset";
     scene.old.run(&format!("create {topic} 1 1 message.timestamp.type=LogAppendTime\nwrite {topic} 0 5"))?;
     let mut running = scene.migrate(&relay, &format!("--topics {topic} --quiet-ms 500"))?;
     running.reaches("waiting")?;

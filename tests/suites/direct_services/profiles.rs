@@ -15,7 +15,8 @@ const CUT_OVER: &str = "--yes --fence --quiet-ms 200";
 const WITHOUT_TRANSACTIONS: &[Kind] = &[Kind::Plain, Kind::Trimmed, Kind::Compacted, Kind::Windowed];
 
 pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
-    let (plain, starts) = (Profile::default, &[Kind::Trimmed, Kind::Windowed]);
+    let plain = Profile::default;
+    let starts = &[Kind::Trimmed, Kind::Windowed];
     // A short run has only the kinds that a restriction concerns.
     let some = |kinds: &'static [Kind]| if soak() { Kind::ALL } else { kinds };
     let moving: [(&str, Profile, &[Kind], &str); 6] = [
@@ -87,7 +88,8 @@ fn is_refused(
 }
 
 fn redpanda(scene: &Scene, prefix: &str, profile: Profile) -> anyhow::Result<()> {
-    let (relay, topic) = (scene.relay(profile)?, format!("{prefix}-transactions"));
+    let relay = scene.relay(profile)?;
+    let topic = format!("{prefix}-transactions");
     moves(scene, &relay, prefix, WITHOUT_TRANSACTIONS)?;
 
     // The broker behind the relay does not begin segments by its clock, so only the config for this can be checked.
@@ -114,7 +116,9 @@ fn from_redpanda(scene: &Scene) -> anyhow::Result<()> {
 
 /// Hides a transaction between the samples of a log, and follows the remedy.
 fn one_marker(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic, now) = (scene.relay(Profile::redpanda())?, "one-marker", now()?);
+    let relay = scene.relay(Profile::redpanda())?;
+    let topic = "one-marker";
+    let now = now()?;
     let large = format!("batch {topic} 0 none {now}:k:110000\n");
     let transaction = format!("batch {topic} 0 none/t {now}:k:1\nend none/t commit\n");
     scene.old.run(&format!("create {topic} 1 1\n{large}{transaction}{}", large.repeat(39)))?;
@@ -159,7 +163,8 @@ fn dropped_deletion(scene: &Scene) -> anyhow::Result<()> {
 
 /// Checks the options that need ACLs, at each side.
 fn no_acls(scene: &Scene) -> anyhow::Result<()> {
-    let (topic, source) = ("no-acls", scene.source_relay(Profile::ydb())?);
+    let topic = "no-acls";
+    let source = scene.source_relay(Profile::ydb())?;
     scene.fill(topic, Kind::Plain)?;
     let line = format!("migrate --direct --topics {topic} {CUT_OVER}");
     Migrating::start(scene.command((&source.bootstrap(), scene.new.bootstrap()), &line)?)?

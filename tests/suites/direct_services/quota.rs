@@ -29,7 +29,8 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
 }
 
 fn migration(scene: &Scene) -> anyhow::Result<()> {
-    let ((topics, rate), now) = (if soak() { (30, 10.0) } else { (5, 2.0) }, now()?);
+    let (topics, rate) = if soak() { (30, 10.0) } else { (5, 2.0) };
+    let now = now()?;
     let names = Vec::from_iter((0..topics).map(|number| format!("limited-quota-{number}")));
     let last = PARTITIONS - 1;
     for topic in &names {
@@ -66,7 +67,8 @@ async fn mutations(scene: &Scene) -> anyhow::Result<()> {
         CreateTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(new.collect())
     };
     // Validations use up the burst, once the controller applies the quota.
-    let (validation, begun) = (create(7).with_validate_only(true), Instant::now());
+    let validation = create(7).with_validate_only(true);
+    let begun = Instant::now();
     while cluster.call_controller("CreateTopics", 6, &validation, |_| 0).await?.throttle_time_ms == 0 {
         ensure!(begun.elapsed() < PATIENCE, "the quota has no effect");
     }

@@ -24,9 +24,10 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
 }
 
 fn only_scratch_topics_are_deleted_and_none_remains(scene: &Scene) -> anyhow::Result<()> {
-    let (slow, quick) =
-        (scene.relay(Profile { rule: waits, ..Profile::default() })?, scene.relay(Profile::default())?);
-    let (rehearse, abort) = (format!("{TOPICS} --rehearse"), format!("{TOPICS} --abort --yes"));
+    let slow = scene.relay(Profile { rule: waits, ..Profile::default() })?;
+    let quick = scene.relay(Profile::default())?;
+    let rehearse = format!("{TOPICS} --rehearse");
+    let abort = format!("{TOPICS} --abort --yes");
     scene.old.run(
         "create rehearsed.a 1 1\ncreate rehearsed.b 2 1\ncreate rehearsed.c 1 1 cleanup.policy=compact",
     )?;

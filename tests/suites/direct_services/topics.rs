@@ -102,13 +102,15 @@ pub(super) fn check_same(
     names: &[impl AsRef<str>],
 ) -> anyhow::Result<()> {
     let names = Vec::from_iter(names.iter().map(AsRef::as_ref));
-    let (expected, found) = (contents(consumer, source, &names)?, contents(consumer, target, &names)?);
+    let expected = contents(consumer, source, &names)?;
+    let found = contents(consumer, target, &names)?;
     ensure!(expected == found, "the source has {expected}, but the target {found}");
     Ok(())
 }
 
 fn contents(consumer: &Tool, site: &dyn Site, names: &[&str]) -> anyhow::Result<Value> {
-    let (addresses, mut facts) = (site.addresses(), Vec::new());
+    let addresses = site.addresses();
+    let mut facts = Vec::new();
     let mut line = Vec::from_iter(addresses.iter().map(ToString::to_string)).join(",") + " read_committed";
     for &topic in names {
         let name = (topic, 0);

@@ -77,7 +77,8 @@ fn shares(both: &mut Both, id: uuid::Uuid) -> anyhow::Result<()> {
     use share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
     use share_fetch_request::{FetchPartition, FetchTopic};
     const MEMBER: &str = "c2hhcmluZy1tZW1iZXItMQ";
-    let (group, member) = (Some(GroupId(TOPIC.into())), Some(MEMBER.into()));
+    let group = Some(GroupId(TOPIC.into()));
+    let member = Some(MEMBER.into());
     let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![FetchPartition::default()]);
     let fetch = ShareFetchRequest::default().with_group_id(group.clone()).with_member_id(member.clone());
     let fetch = fetch.with_max_records(1).with_batch_size(1).with_topics(vec![topic]);
@@ -90,7 +91,8 @@ fn shares(both: &mut Both, id: uuid::Uuid) -> anyhow::Result<()> {
 
     // The library lacks version 2, which adds flags before the topics.
     let after_epoch = TOPIC.len() + MEMBER.len() + 6;
-    let (mut fetch, old) = (encoded(1, &fetch)?, encoded(1, &acknowledge)?);
+    let mut fetch = encoded(1, &fetch)?;
+    let old = encoded(1, &acknowledge)?;
     let mut new = old.clone();
     (0..2).for_each(|_| fetch.insert(after_epoch + 20, 0));
     new.insert(after_epoch, 0);
@@ -151,8 +153,8 @@ impl Both {
     }
 
     fn replace_in<R: Request>(&mut self, version: i16, body: &[u8], brokers: usize) -> anyhow::Result<Bytes> {
-        let (direct, forwarded) =
-            (ask::<R>(&mut self.direct, version, body)?, ask::<R>(&mut self.forwarded, version, body)?);
+        let direct = ask::<R>(&mut self.direct, version, body)?;
+        let forwarded = ask::<R>(&mut self.forwarded, version, body)?;
         let is_flexible = R::header_version(version) == 2;
         let expected = BTreeSet::from_iter(
             endpoints(&direct, REAL, is_flexible)?.into_iter().map(|(id, _)| (id, PORT + id)),

@@ -104,10 +104,12 @@ pub(super) fn streams_count_exactly_once(scene: &Scene) -> anyhow::Result<()> {
     scene.create("words", &[2, 3])?;
     scene.create("counts", &[1])?;
     scene.deploy_suffix("counts")?.success()?;
-    let (application, client) = (tools::find("streams-count")?.context("no Kafka Streams")?, scene.client()?);
+    let application = tools::find("streams-count")?.context("no Kafka Streams")?;
+    let client = scene.client()?;
     for round in 1..=2 {
         send(scene, "-t words -K :", &String::from_iter((0..WORDS).map(|word| format!("{word}a:text\n"))))?;
-        let (state, mut command) = (TempDir::new()?, Command::new(application.program()));
+        let state = TempDir::new()?;
+        let mut command = Command::new(application.program());
         command.arg(scene.gateway.bootstrap()).arg(state.path());
         let running = Running::start(command)?;
         let counts = String::from_iter((1..=round * WORDS).map(|count| format!("{count}! ")));

@@ -25,7 +25,8 @@ fn connect(address: SocketAddr, header: &[u8], size: usize) -> anyhow::Result<Wi
 pub(super) fn only_named_ones_tell_the_clients(scene: &Scene) -> anyhow::Result<()> {
     let options = ["--proxy-protocol-from", "192.0.2.1, 127.0.0.0/31", "--connections-per-ip-max", "1"];
     let mut gateway = Gateway::start(&scene.kafka.bootstrap(), &options)?;
-    let (address, text) = (gateway.broker(1)?, b"PROXY TCP4 192.0.2.7 192.0.2.1 50000 9192\r\n".to_vec());
+    let address = gateway.broker(1)?;
+    let text = b"PROXY TCP4 192.0.2.7 192.0.2.1 50000 9192\r\n".to_vec();
     // The second has an extension that is longer than one read, and the last two are health checks.
     let binary =
         [SIGNATURE, &[0x21, 0x11, 2, 15, 192, 0, 2, 8, 192, 0, 2, 1, 0, 1, 0, 2, 4, 2, 0], &[0; 512]]

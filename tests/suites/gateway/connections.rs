@@ -13,7 +13,9 @@ const UNSUPPORTED_VERSION: i16 = 35;
 
 pub(super) fn a_bad_request_closes_only_its_connection(scene: &Scene) -> anyhow::Result<()> {
     scene.create("bad", &[1])?;
-    let (bystander, address, id) = (scene.client()?, scene.gateway.broker(1)?, scene.topic_id(1, "bad")?);
+    let bystander = scene.client()?;
+    let address = scene.gateway.broker(1)?;
+    let id = scene.topic_id(1, "bad")?;
     let mut request = produce("bad", &["never stored"])?;
     let mut cut = encoded(7, &request)?;
     cut.truncate(cut.len() - 5);
@@ -58,7 +60,8 @@ pub(super) fn stalled_consumers_delay_nobody(scene: &Scene) -> anyhow::Result<()
     scene.create("large", &[1])?;
     let limits = ["--in-flight-bytes-max", "8MiB", "--request-bytes-max", "2MiB"];
     let mut gateway = Gateway::start(&scene.kafka.bootstrap(), &limits)?;
-    let (client, direct) = (Client::connect(gateway.broker(1)?)?, Client::connect(scene.broker(1)?)?);
+    let client = Client::connect(gateway.broker(1)?)?;
+    let direct = Client::connect(scene.broker(1)?)?;
     for letter in 'a'..='x' {
         ensure!(write(&client, "large", &[&letter.to_string().repeat(1_000_000)])?.error_code == 0);
     }

@@ -97,7 +97,8 @@ fn compare(suite: &Suite, direct: &Side<'_>, forwarded: &Side<'_>) -> anyhow::Re
     let all = tests_of(suite.name)?;
     let all = Vec::from_iter(all.iter().map(String::as_str).filter(|test| parts::is_selected(test)));
     ensure!(!all.is_empty(), "VERBATIM_PARTS names no test of {}", suite.name);
-    let (expected, found) = (direct.run(suite, &all)?, forwarded.run(suite, &all)?);
+    let expected = direct.run(suite, &all)?;
+    let found = forwarded.run(suite, &all)?;
     let different = all.iter().map(|test| (test, expected.get(*test), found.get(*test)));
     let different =
         Vec::from_iter(different.filter(|(_, expected, found)| expected != found || found.is_none()));
@@ -111,7 +112,8 @@ impl Side<'_> {
     /// Runs tests, and returns the result of each that has ended.
     fn run(&self, suite: &Suite, tests: &[&str]) -> anyhow::Result<BTreeMap<String, String>> {
         let [plain, sasl, tls] = self.listeners.map(|address| address.to_string());
-        let (mut script, name) = (script(suite.name), format!("{}-{}", suite.name, self.name));
+        let mut script = script(suite.name);
+        let name = format!("{}-{}", suite.name, self.name);
         script.args(["run", &plain, suite.seconds]).args(tests);
         script.envs([
             ("SASL_ADDRESS", sasl),
@@ -174,8 +176,9 @@ fn start_brokers(count: usize, certificates: &Path) -> anyhow::Result<Option<Kaf
 /// Starts a gateway for each listener, with the same protocol on both of its sides.
 fn start_gateways(brokers: &Side<'_>) -> anyhow::Result<[Gateway; 3]> {
     let file = |name: &str| brokers.certificates.join(name).display().to_string();
-    let (logins, login, trust) =
-        (file("logins"), file(&format!("logins/{USER}.properties")), file("trust.properties"));
+    let logins = file("logins");
+    let login = file(&format!("logins/{USER}.properties"));
+    let trust = file("trust.properties");
     fs::create_dir(&logins)?;
     let user = format!("sasl.mechanism=PLAIN\nsasl.username={USER}\nsasl.password={PASSWORD}");
     fs::write(&login, format!("security.protocol=SASL_PLAINTEXT\n{user}\n"))?;

@@ -44,7 +44,8 @@ pub(super) fn records_are_stored_as_changed(scene: &Scene) -> anyhow::Result<()>
 }
 
 fn in_transactions(scene: &Scene, java: &mut Operator) -> anyhow::Result<()> {
-    let (producer, records) = ("lz4/masking", format!("{TIMESTAMP_MS}:k0:0 {TIMESTAMP_MS}:k0:0"));
+    let producer = "lz4/masking";
+    let records = format!("{TIMESTAMP_MS}:k0:0 {TIMESTAMP_MS}:k0:0");
     let both = format!("batch suffixed 1 {producer} {records}\nbatch redacted 2 {producer} {records}");
     java.run(&format!("{both}\nend {producer} commit\n{both}\nend {producer} abort\n{both}"))?;
     // This value is not JSON.

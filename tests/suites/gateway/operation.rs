@@ -26,7 +26,8 @@ fn command(scene: &Scene, line: &str) -> anyhow::Result<Command> {
 pub(super) fn bad_options_are_explained(scene: &Scene) -> anyhow::Result<()> {
     let ends =
         |line: &str, code, expected| check(run::run(&mut command(scene, line)?, b"")?, code, &[expected]);
-    let (free, cluster) = (free_ports()?, scene.kafka.bootstrap());
+    let free = free_ports()?;
+    let cluster = scene.kafka.bootstrap();
     let occupant = TcpListener::bind((free.ip(), free.port() + 2))?;
     let taken = occupant.local_addr()?;
     fs::write(scene.folder.0.path().join("mistyped.toml"), "[gateway]\nlisten-on = \"127.0.0.1:0\"\n")?;
@@ -67,7 +68,8 @@ pub(super) fn bad_options_are_explained(scene: &Scene) -> anyhow::Result<()> {
 pub(super) fn a_configured_gateway_shows_its_work(scene: &Scene) -> anyhow::Result<()> {
     scene.create("watched", &[1, 1, 1])?;
     scene.deploy_suffix("watched")?.success()?;
-    let (listen, cluster) = (free_ports()?, scene.kafka.bootstrap());
+    let listen = free_ports()?;
+    let cluster = scene.kafka.bootstrap();
     let file = format!(
         "bootstrap-server = \"{cluster}\"\n[gateway]\nlisten = \"{listen}\"\nmetrics-listen = \"127.0.0.1:0\"\n\
          request-bytes-max = \"10kB\"\nconnections-max = 100\n"
@@ -111,8 +113,8 @@ pub(super) fn a_configured_gateway_shows_its_work(scene: &Scene) -> anyhow::Resu
 }
 
 fn status_page(gateway: &Gateway) -> anyhow::Result<()> {
-    let (status, port) =
-        (serde_json::from_str::<Value>(&gateway.get("/status.json")?.1)?, gateway.broker(3)?.port());
+    let status = serde_json::from_str::<Value>(&gateway.get("/status.json")?.1)?;
+    let port = gateway.broker(3)?.port();
     for (path, expected) in [
         ("/problems/first", json!([])),
         ("/gateway/address", json!(gateway.bootstrap())),
@@ -142,7 +144,10 @@ pub(super) fn requests_in_flight_are_answered(scene: &Scene) -> anyhow::Result<(
     let mut gateway = Gateway::start(&scene.kafka.bootstrap(), &[])?;
     let [idle, waiting, direct] =
         [gateway.address(), gateway.broker(1)?, scene.broker(1)?].map(Wire::connect);
-    let (mut idle, mut waiting, mut direct, page) = (idle?, waiting?, direct?, gateway.metrics_address()?);
+    let mut idle = idle?;
+    let mut waiting = waiting?;
+    let mut direct = direct?;
+    let page = gateway.metrics_address()?;
     // The first write to a partition may take longer than a gateway waits.
     direct.call(12, &produce("awaited", &["first"])?)?;
     let id = waiting.send(12, &fetch("awaited").with_min_bytes(100).with_max_wait_ms(120_000))?;

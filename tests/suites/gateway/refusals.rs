@@ -27,7 +27,9 @@ pub(super) fn only_invalid_batches_fail(scene: &Scene) -> anyhow::Result<()> {
     fs::write(scene.folder.0.path().join("order.json"), r#"{"required": ["id"]}"#)?;
     shows(scene.module("deploy bundled:json-schema --schema order.json --topics orders.*"), "5 topics")?;
 
-    let (client, mixed, valid) = (scene.client()?, batch(0, -1, &[VALID, INVALID])?, batch(0, -1, &[VALID])?);
+    let client = scene.client()?;
+    let mixed = batch(0, -1, &[VALID, INVALID])?;
+    let valid = batch(0, -1, &[VALID])?;
     let writes = [(("orders", 0), &mixed), (("orders", 1), &valid), (("free", 0), &mixed)];
     let responses = client.produce_together(&writes.map(|(partition, batches)| Write {
         partition,
@@ -52,7 +54,8 @@ pub(super) fn only_invalid_batches_fail(scene: &Scene) -> anyhow::Result<()> {
 /// Sends further batches before the first one is refused. The leader would accept any of them.
 fn of_a_new_producer(scene: &Scene) -> anyhow::Result<()> {
     const AGAIN: i16 = 56;
-    let (client, partition) = (scene.client()?, ("orders-new", 0));
+    let client = scene.client()?;
+    let partition = ("orders-new", 0);
     let writes = [
         (0, 0, INVALID, INVALID_RECORD),
         (0, 1, INVALID, AGAIN),
@@ -76,7 +79,8 @@ fn of_a_new_producer(scene: &Scene) -> anyhow::Result<()> {
 
 /// Sends all requests before it reads a response.
 fn in_each_version(scene: &Scene) -> anyhow::Result<()> {
-    let (mut wire, mut sent) = (Wire::connect(scene.gateway.broker(1)?)?, Vec::new());
+    let mut wire = Wire::connect(scene.gateway.broker(1)?)?;
+    let mut sent = Vec::new();
     for version in 3..=12 {
         for values in [[INVALID, VALID], [INVALID, INVALID], [VALID, VALID]] {
             sent.push((version, values, wire.send(version, &produce("orders-versions", &values)?)?));
@@ -94,7 +98,8 @@ fn in_each_version(scene: &Scene) -> anyhow::Result<()> {
 }
 
 fn without_acknowledgements(scene: &Scene) -> anyhow::Result<()> {
-    let (mut wire, topic) = (Wire::connect(scene.gateway.broker(1)?)?, "orders-unanswered");
+    let mut wire = Wire::connect(scene.gateway.broker(1)?)?;
+    let topic = "orders-unanswered";
     for version in [3, 12] {
         for values in [[INVALID, VALID], [INVALID, INVALID], [VALID, VALID]] {
             wire.send(version, &produce(topic, &values)?.with_acks(0))?;

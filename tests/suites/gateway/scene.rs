@@ -107,7 +107,8 @@ impl Scene {
 
     /// Checks the committed values of a partition, without the gateway.
     pub(super) fn has(&self, (topic, index): (&str, i32), expected: &[&str]) -> anyhow::Result<()> {
-        let (cluster, mut stored) = (self.kafka.bootstrap(), String::new());
+        let cluster = self.kafka.bootstrap();
+        let mut stored = String::new();
         let line =
             format!("-b {cluster} -Ceq -t {topic} -p {index} -X check.crcs=true -X fetch.wait.max.ms=20");
         // The markers of a transaction follow its end.

@@ -59,10 +59,13 @@ pub(super) fn servers_start_and_end_with_blocked_output(scene: &Scene) -> anyhow
     full.set_nonblocking(true)?;
     fill(&mut full);
     full.set_nonblocking(false)?;
-    let (full, data) = (OwnedFd::from(full), scene.folder.0.path().join("unlogged-data"));
-    let (cluster, data) = (scene.kafka.bootstrap(), data.to_string_lossy());
+    let full = OwnedFd::from(full);
+    let data = scene.folder.0.path().join("unlogged-data");
+    let cluster = scene.kafka.bootstrap();
+    let data = data.to_string_lossy();
     for arguments in [["gateway", "--bootstrap-server", &cluster], ["serve", "--data", &data]] {
-        let (address, mut command) = (free_ports()?, Command::new(programs::verbatim()?));
+        let address = free_ports()?;
+        let mut command = Command::new(programs::verbatim()?);
         command.args(arguments).args(["--listen", &address.to_string()]);
         command.stdout(full.try_clone()?).stderr(full.try_clone()?);
         let occupant = TcpListener::bind(address)?;

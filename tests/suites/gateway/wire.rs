@@ -51,7 +51,8 @@ impl Wire {
         request: &R,
         count: usize,
     ) -> anyhow::Result<RangeInclusive<i32>> {
-        let (first, body) = (self.sent + 1, encoded(version, request)?);
+        let first = self.sent + 1;
+        let body = encoded(version, request)?;
         let frames = (0..count).map(|_| self.next_frame::<R>(version, &body));
         let frames = frames.collect::<anyhow::Result<Vec<_>>>()?;
         self.stream.write_all(&frames.concat())?;

@@ -38,11 +38,14 @@ impl BehindLargeRecords {
     const COUNT: i64 = 70;
 
     pub(super) fn write(rig: &Rig) -> anyhow::Result<Self> {
-        let (client, mut producer) = (&mut Client::new(rig.addresses()[0], MOVED), Producer::default());
-        let (topic, large) = (client.name("large"), vec![b'x'; 1_000_000]);
+        let client = &mut Client::new(rig.addresses()[0], MOVED);
+        let mut producer = Producer::default();
+        let topic = client.name("large");
+        let large = vec![b'x'; 1_000_000];
         client.create(&topic)?;
         producer.init(client, false)?;
-        let (Identity { id, epoch }, now) = (producer.identity, now_ms());
+        let Identity { id, epoch } = producer.identity;
+        let now = now_ms();
         let filler = BatchBuilder::new(0).record(NewRecord::new(0, now).value(&large)).build()?;
         // With a later timestamp than the last batch, a retry looks like new records.
         let own = |sequence| {
@@ -82,7 +85,8 @@ fn the_oldest_versions_are_offered(rig: &Rig) -> anyhow::Result<()> {
         )?;
         anyhow::Ok(BTreeMap::from_iter(response.api_keys.iter().map(|api| (api.api_key, api.min_version))))
     };
-    let (direct, offered) = (oldest(rig.old.addresses()[0])?, oldest(rig.addresses()[0])?);
+    let direct = oldest(rig.old.addresses()[0])?;
+    let offered = oldest(rig.addresses()[0])?;
     ensure!(
         offered.len() > 60 && offered.iter().all(|(key, min)| direct.get(key) == Some(min)),
         "{offered:?}"
@@ -93,15 +97,18 @@ fn the_oldest_versions_are_offered(rig: &Rig) -> anyhow::Result<()> {
 /// Gives up a commit, which could overwrite a later one, and a write. Records with `acks=0` must arrive nevertheless.
 fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
     let client = &mut Client::new(rig.addresses()[0], MOVED);
-    let (topic, group) = (client.name("held"), client.name("held"));
-    let (coordinator, leader) = (To::Group(group.clone()), To::Leader(topic.clone(), 0));
+    let topic = client.name("held");
+    let group = client.name("held");
+    let coordinator = To::Group(group.clone());
+    let leader = To::Leader(topic.clone(), 0);
     client.create(&topic)?;
     client.write_plain((&topic, 0), -1, "before", 2)?;
     let commit = |offset| {
         Ok::<_, anyhow::Error>(commit(&group, &topic, 0, offset)?.with_generation_id_or_member_epoch(-1))
     };
     ensure!(committed(&client.call(&coordinator, (8, &commit(2)?), committed)?) == 0);
-    let (mut committer, mut producer) = (client.connect(&coordinator)?, client.connect(&leader)?);
+    let mut committer = client.connect(&coordinator)?;
+    let mut producer = client.connect(&leader)?;
 
     set_stage(rig, 1, "holding")?;
     committer.send(8, &commit(1)?)?;
@@ -117,7 +124,8 @@ fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
     ensure!(producer.ends(), "a request was answered");
 
     wait_for("record", PATIENCE, || Ok((client.offset(&topic, 0, LATEST)? > 2).then_some(())))?;
-    let (stored, commits) = (client.read(&topic, 0, 2)?.0, client.commits(&group)?);
+    let stored = client.read(&topic, 0, 2)?.0;
+    let commits = client.commits(&group)?;
     ensure!(
         stored == [(2, "unacknowledged.0".to_owned())] && commits == [("held".to_owned(), 0, 2)],
         "{stored:?}, {commits:?}"
@@ -127,12 +135,14 @@ fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
 
 /// Lets a write with `acks=0` fail while the next one waits at the broker, behind a fetch. A switch would not wait for it after the close.
 fn a_failed_write_leaves_none_in_flight(rig: &Rig) -> anyhow::Result<()> {
-    let (gateway, client) = (&rig.gateways[0], &mut Client::new(rig.old.addresses()[0], MOVED));
+    let gateway = &rig.gateways[0];
+    let client = &mut Client::new(rig.old.addresses()[0], MOVED);
     let [topic, first, second] = ["failing", "first", "second"].map(|own| client.name(own));
     [&topic, &first, &second].into_iter().try_for_each(|topic| client.create(topic))?;
     let write = |partition| produce(&topic, partition, 0, records(BatchBuilder::new(0), "late", 1)?);
     let forwarded = || gateway.metric("verbatim_gateway_requests_total");
-    let (before, mut wire) = (forwarded()?, Wire::connect(gateway.broker(1)?)?);
+    let before = forwarded()?;
+    let mut wire = Wire::connect(gateway.broker(1)?)?;
     let id = wire.send(12, &fetch(&first).with_min_bytes(1).with_max_wait_ms(i32::MAX))?;
     wire.send(9, &write(PARTITIONS)?)?;
     wire.send(12, &fetch(&second).with_min_bytes(1).with_max_wait_ms(2_000))?;
@@ -203,7 +213,8 @@ fn beside_late_gateway(cluster: &Kafka, check: impl FnOnce() -> anyhow::Result<(
 pub(super) fn after_switches(rig: &mut Rig) -> anyhow::Result<()> {
     rig.gateways.iter_mut().try_for_each(Gateway::stop)?;
     Client::new(rig.new.addresses()[0], "").delete(GATEWAYS_TOPIC)?;
-    let (left, used) = (rig.new.bootstrap(), rig.old.bootstrap());
+    let left = rig.new.bootstrap();
+    let used = rig.old.bootstrap();
     let start = || Gateway::start_between(Timings::Short, &left, &used);
     rig.old.freeze(1, true)?;
     let refusal = start().err();

@@ -138,11 +138,14 @@ impl Group {
     fn rebalance(&mut self, client: &mut Client, last: Option<Joining>) -> anyhow::Result<Vec<Seen>> {
         let others = self.members.iter().take(self.members.len() - usize::from(last.is_some()));
         let all = others.map(|(version, own)| self.begin_join(client, *version, own)).chain(last.map(Ok));
-        let (all, mut joined, mut seen) = (all.collect::<anyhow::Result<Vec<_>>>()?, Vec::new(), Vec::new());
+        let all = all.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut joined = Vec::new();
+        let mut seen = Vec::new();
         for (mut joining, (version, own)) in all.into_iter().zip(&mut self.members) {
             let response = joining.wire.receive::<JoinGroupRequest>(*version, joining.id)?;
             ensure!(response.error_code == 0, "{response:?}");
-            (own.member_id, self.generation) = (response.member_id.clone(), response.generation_id);
+            own.member_id = response.member_id.clone();
+            self.generation = response.generation_id;
             seen.push(Seen::new(0, &response.protocol_name));
             joined.push(response);
         }

@@ -58,7 +58,8 @@ pub(crate) fn is_retriable(code: i16) -> bool {
 
 impl Client {
     pub(crate) fn new(bootstrap: SocketAddr, prefix: &str) -> Self {
-        let (addresses, wires) = Default::default();
+        let addresses = Default::default();
+        let wires = Default::default();
         Self { bootstrap, prefix: prefix.to_owned(), addresses, wires, expects_refusal: false }
     }
 
@@ -94,11 +95,14 @@ impl Client {
         requests: &[R],
         code: impl Fn(&R::Response) -> i16,
     ) -> anyhow::Result<Vec<R::Response>> {
-        let (begun, mut done, mut attempts) = (Instant::now(), Vec::new(), 0);
+        let begun = Instant::now();
+        let mut done = Vec::new();
+        let mut attempts = 0;
         loop {
             attempts += 1;
             let gives_up = self.expects_refusal && attempts >= IMPATIENT_ATTEMPTS;
-            let (wire, mut last) = (self.wire(to)?, None);
+            let wire = self.wire(to)?;
+            let mut last = None;
             let sent = requests.iter().skip(done.len()).map(|request| wire.send(version, request));
             for id in sent.collect::<anyhow::Result<Vec<_>>>()? {
                 let response =

@@ -63,7 +63,8 @@ impl Member {
 
     pub(super) fn poll(&mut self, client: &mut Client) -> anyhow::Result<Vec<Seen>> {
         self.follow_coordinator(client)?;
-        let (topic, mut seen) = (client.name(FED), Vec::new());
+        let topic = client.name(FED);
+        let mut seen = Vec::new();
         for partition in 0..PARTITIONS {
             let position =
                 self.in_range(client, partition, self.positions[partition].context("no position")?)?;
@@ -85,7 +86,8 @@ impl Member {
     }
 
     pub(super) fn leave(self, client: &mut Client) -> anyhow::Result<Seen> {
-        let (to, request) = (self.coordinator(), self.heartbeat.with_member_epoch(-1));
+        let to = self.coordinator();
+        let request = self.heartbeat.with_member_epoch(-1);
         let response = client.call(&to, (1, &request), |response| response.error_code)?;
         Ok(Seen::new(response.error_code, response.member_epoch))
     }

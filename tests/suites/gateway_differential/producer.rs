@@ -52,7 +52,8 @@ impl Producer {
 
     /// Begins its sequences again, also with the same identity.
     pub(super) fn continue_as(&mut self, identity: Identity) {
-        (self.identity, self.stored) = (identity, Default::default());
+        self.identity = identity;
+        self.stored = Default::default();
     }
 
     pub(super) fn write(
@@ -62,7 +63,8 @@ impl Producer {
         delivery: Delivery,
         label: &str,
     ) -> anyhow::Result<Vec<Seen>> {
-        let (topic, mut batches) = (client.name(WRITTEN), Vec::new());
+        let topic = client.name(WRITTEN);
+        let mut batches = Vec::new();
         for number in 0..delivery.batches {
             batches.push(self.batch(
                 write,
@@ -74,7 +76,8 @@ impl Producer {
             Ok(produce(&topic, write.partition, delivery.acks, batch.clone())?
                 .with_transactional_id(self.name()))
         };
-        let (to, requests) = (To::Leader(topic.clone(), write.partition), batches.iter().map(request));
+        let to = To::Leader(topic.clone(), write.partition);
+        let requests = batches.iter().map(request);
         let requests = requests.collect::<anyhow::Result<Vec<ProduceRequest>>>()?;
         if delivery.is_abandoned {
             client.connect(&to)?.send(delivery.version, &requests[0])?;
@@ -85,7 +88,8 @@ impl Producer {
             client.offset(&topic, write.partition, -1)?;
         }
         let responses = client.call_all(&to, delivery.version, &requests, |response| produced(response).0)?;
-        let (stored, mut seen) = (&mut self.stored[write.partition], Vec::new());
+        let stored = &mut self.stored[write.partition];
+        let mut seen = Vec::new();
         for ((code, offset), batch) in responses.iter().map(produced).zip(batches) {
             let is_new =
                 write.shape != Shape::Outdated && stored.last().is_none_or(|(last, _)| offset > *last);
@@ -96,7 +100,8 @@ impl Producer {
     }
 
     fn batch(&self, write: Write, skipped: i32, label: &str) -> anyhow::Result<Vec<u8>> {
-        let (stored, Identity { id, epoch }) = (&self.stored[write.partition], self.identity);
+        let stored = &self.stored[write.partition];
+        let Identity { id, epoch } = self.identity;
         let last = stored.last().and_then(|(_, batch)| Header::read(batch));
         let (base, next) = last.map_or((0, 0), |last| (last.base_sequence, last.last_sequence() + 1));
         let (epoch, sequence, count) = match write.shape {

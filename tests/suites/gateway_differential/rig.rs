@@ -71,7 +71,8 @@ impl Rig {
         let mut command = self.migrate(&format!("--live --yes {way}"))?;
         watch_for("promotion", 3 * PATIENCE, || {
             let (is_running, records);
-            (is_running, (records, next)) = (command.is_running(), client.read(GATEWAYS_TOPIC, 0, next)?);
+            is_running = command.is_running();
+            (records, next) = client.read(GATEWAYS_TOPIC, 0, next)?;
             let has_begun = records.iter().any(|(_, value)| value.contains(r#""stage":"promoting""#));
             ensure!(has_begun || is_running, "switch {number} has failed: {}", command.output());
             Ok(has_begun.then_some(()))

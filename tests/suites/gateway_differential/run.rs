@@ -51,7 +51,10 @@ impl Pair {
         let sequence = Sequence::new(seed);
         let [direct, moved] = [(DIRECT, [rig.old.addresses()[0]; 2]), (MOVED, rig.addresses())]
             .map(|(side, bootstraps)| Run::new(&format!("{side}-{seed}"), bootstraps, sequence.raises_epoch));
-        let (trace, compared, permitted, failure) = Default::default();
+        let trace = Default::default();
+        let compared = Default::default();
+        let permitted = Default::default();
+        let failure = Default::default();
         Self { seed, sequence, direct, moved, trace, compared, permitted, failure }
     }
 
@@ -111,7 +114,8 @@ impl Pair {
 impl Run {
     fn new(prefix: &str, bootstraps: [SocketAddr; 2], raises_epoch: bool) -> Self {
         let client = Client::new(bootstraps[0], prefix);
-        let (transactor, classic) = (Transactor::new(&client, raises_epoch), classic::Group::new(&client));
+        let transactor = Transactor::new(&client, raises_epoch);
+        let classic = classic::Group::new(&client);
         Self {
             bootstraps,
             client,
@@ -138,7 +142,8 @@ impl Run {
 
     fn take(&mut self, step: Step) -> anyhow::Result<Vec<Seen>> {
         self.number += 1;
-        let (client, number) = (&mut self.client, self.number);
+        let client = &mut self.client;
+        let number = self.number;
         match step {
             Step::Reconnect(gateway) => client.reconnect(self.bootstraps[gateway]),
             Step::Plain { partition, acks, count } => {
@@ -168,7 +173,8 @@ impl Run {
     }
 
     fn take_classic(&mut self, step: Classic) -> anyhow::Result<Vec<Seen>> {
-        let (client, group) = (&mut self.client, &mut self.classic);
+        let client = &mut self.client;
+        let group = &mut self.classic;
         match step {
             Classic::Join { assignors, version } => group.join(client, assignors, version),
             Classic::Heartbeat(member, generation) => group.heartbeat(client, member, generation),
@@ -179,7 +185,8 @@ impl Run {
     }
 
     fn take_consumer(&mut self, step: Consumer) -> anyhow::Result<Vec<Seen>> {
-        let (client, number) = (&mut self.client, self.number);
+        let client = &mut self.client;
+        let number = self.number;
         match (step, &mut self.member) {
             (Consumer::Join { from_latest }, member) => {
                 member.insert(consumer::Member::new(client, from_latest)).poll(client)
@@ -257,7 +264,8 @@ impl Run {
     }
 
     fn recreate(&mut self) -> anyhow::Result<Vec<Seen>> {
-        let (mut seen, client) = (self.rest()?, &mut self.client);
+        let mut seen = self.rest()?;
+        let client = &mut self.client;
         client.recreate(&client.name(WRITTEN))?;
         self.idempotent.continue_as(self.idempotent.identity);
         self.transactor.restart_sequences();
@@ -271,7 +279,8 @@ impl Run {
 
     fn rest(&mut self) -> anyhow::Result<Vec<Seen>> {
         let client = &mut self.client;
-        let (mut seen, topic) = (self.transactor.end_any(client, self.number)?, client.name(WRITTEN));
+        let mut seen = self.transactor.end_any(client, self.number)?;
+        let topic = client.name(WRITTEN);
         for partition in 0..PARTITIONS {
             seen.push(Seen::new(
                 0,

@@ -133,7 +133,8 @@ pub(super) struct Sequence {
 
 impl Sequence {
     pub(super) fn new(seed: u64) -> Self {
-        let (random, raises_epoch) = (&mut Random::new(seed), seed % 2 == 1);
+        let random = &mut Random::new(seed);
+        let raises_epoch = seed % 2 == 1;
         let mut points = [random.below(STEPS), random.below(STEPS)];
         points.sort_unstable();
         let lengths = [points[0], points[1] - points[0], STEPS - points[1]];
@@ -166,8 +167,8 @@ impl Sequence {
 /// Returns the last steps before a switch and the first ones after it.
 fn across_switch(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
     let fed = random.index(PARTITIONS);
-    let (mut last, mut first) =
-        (Vec::new(), Vec::from([Consumer::Feed(fed), Consumer::Measure(fed)].map(Step::Consumer)));
+    let mut last = Vec::new();
+    let mut first = Vec::from([Consumer::Feed(fed), Consumer::Measure(fed)].map(Step::Consumer));
     let transactions = match random.below(4) {
         0 => Default::default(),
         1 => commit_after_abort(random),
@@ -197,7 +198,8 @@ fn repetition(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
 
 /// Returns a committed transaction, and an aborted one whose commit looks like a repetition of the first commit.
 fn commit_after_abort(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
-    let (committed, aborted) = (whole_transaction(random, true), whole_transaction(random, false));
+    let committed = whole_transaction(random, true);
+    let aborted = whole_transaction(random, false);
     (of_latest(committed), of_latest(aborted.into_iter().chain([Transaction::End { commits: true }])))
 }
 
@@ -294,7 +296,8 @@ fn transaction(random: &mut Random, raises_epoch: bool) -> Step {
 
 fn classic(random: &mut Random) -> Classic {
     const ASSIGNORS: [&[&str]; 4] = [&["range", "sticky"], &["range", "sticky"], &["sticky"], &["range"]];
-    let (member, generation) = (random.index(6), generation(random));
+    let member = random.index(6);
+    let generation = generation(random);
     match random.below(16) {
         0..5 => {
             Classic::Join { assignors: pick(random, &ASSIGNORS), version: pick(random, &[0, 1, 3, 5, 9]) }

@@ -134,10 +134,8 @@ impl Client {
         label: &str,
         count: i32,
     ) -> anyhow::Result<Seen> {
-        let (to, end) = (
-            To::Leader(topic.to_owned(), partition),
-            self.offset(topic, partition, LATEST)? + i64::from(count),
-        );
+        let to = To::Leader(topic.to_owned(), partition);
+        let end = self.offset(topic, partition, LATEST)? + i64::from(count);
         let request = |number| {
             produce(topic, partition, acks, records(BatchBuilder::new(0), &format!("{label}.{number}"), 1)?)
         };

@@ -32,7 +32,8 @@ pub(super) struct Transactor {
 
 impl Transactor {
     pub(super) fn new(client: &Client, raises_epoch: bool) -> Self {
-        let (id, mut latest) = (client.name("transactor"), Producer::default());
+        let id = client.name("transactor");
+        let mut latest = Producer::default();
         latest.transactional_id = Some(id.clone());
         Self { id, raises_epoch, latest, has_started: false, repeating: None, fenced: None }
     }
@@ -67,8 +68,9 @@ impl Transactor {
         match (instance, step) {
             (Instance::Latest, Transaction::Start) => {
                 let last = std::mem::replace(&mut self.latest, producer);
-                (self.fenced, self.repeating, self.has_started) =
-                    (self.has_started.then_some(last), None, true);
+                self.fenced = self.has_started.then_some(last);
+                self.repeating = None;
+                self.has_started = true;
             }
             (Instance::Latest, Transaction::Resume | Transaction::End { .. }) if is_accepted => {
                 self.repeating = Some(std::mem::replace(&mut self.latest, producer));
@@ -139,7 +141,8 @@ impl Transactor {
     }
 
     fn commit_offset(&self, client: &mut Client, own: Identity, offset: i64) -> anyhow::Result<Vec<Seen>> {
-        let (group, mut seen) = (client.name(GROUP), Vec::new());
+        let group = client.name(GROUP);
+        let mut seen = Vec::new();
         if !self.raises_epoch {
             let request = AddOffsetsToTxnRequest::default()
                 .with_transactional_id(self.name())

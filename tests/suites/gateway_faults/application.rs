@@ -18,7 +18,8 @@ pub(crate) struct Application {
 
 impl Application {
     pub(crate) fn start(name: &'static str, command: &mut Command) -> anyhow::Result<Self> {
-        let (output, log) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        let output = NamedTempFile::new()?;
+        let log = NamedTempFile::new()?;
         let child = command.stdin(Stdio::piped()).stdout(output.reopen()?).stderr(log.reopen()?).spawn()?;
         Ok(Self { name, child, output, log })
     }

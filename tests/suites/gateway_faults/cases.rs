@@ -90,7 +90,8 @@ pub(super) fn a_paused_gateway_wakes_with_the_new_rule(
     // The gateway may also refuse this write or close the connection, until it has compiled the rule.
     _ = receive(&mut stream);
     assert_eq!(write(paused, PROBED, &batch(0, -1, &["later"])?)?, 0);
-    let (stored, new) = (site.read(PROBED)?, generations.confirmed());
+    let stored = site.read(PROBED)?;
+    let new = generations.confirmed();
     let is_new = |value: &String| rules::judged(value).is_some_and(|(_, generation)| generation == new);
     ensure!(!stored.is_empty() && stored.iter().all(is_new), "generation {new} has not judged {stored:?}");
     Ok(())

@@ -31,7 +31,8 @@ impl Fault {
 
     pub(super) fn strike(self, site: &mut Site, random: &mut Random) -> anyhow::Result<()> {
         site.gateways.rotate_left(random.index(2));
-        let ([gateway, _], kafka) = (&mut site.gateways, &mut site.kafka);
+        let [gateway, _] = &mut site.gateways;
+        let kafka = &mut site.kafka;
         // In short runs, broker 1 is the only controller.
         let broker = 3 - random.index(if soak() { 3 } else { 2 });
         // Longer than the producers wait for a response, and than the session of a broker.

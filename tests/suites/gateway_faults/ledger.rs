@@ -73,7 +73,8 @@ fn check_producer(producer: &Application, stored: &[&str]) -> anyhow::Result<()>
     acknowledged.sort_by_cached_key(|(value, _)| Sent::read(value).ok().map(|sent| sent.number));
     let mut own = Vec::from_iter(stored.iter().copied().filter(|value| value.contains(producer.name)));
     if producer.name == MAY_REPEAT {
-        let (all, mut seen) = (own.len(), BTreeSet::new());
+        let all = own.len();
+        let mut seen = BTreeSet::new();
         own.retain(|value| seen.insert(*value));
         announce(&format!("gateway_faults: {MAY_REPEAT} has repeated {} records", all - own.len()));
     }
@@ -85,7 +86,8 @@ fn compare<'a>(mut expected: Vec<&'a str>, mut found: Vec<&'a str>) -> anyhow::R
     for values in [&mut expected, &mut found] {
         values.sort_by_cached_key(|value| Sent::read(value).ok().map(|sent| sent.partition));
     }
-    let (known, mut seen) = (BTreeSet::from_iter(&expected), BTreeSet::new());
+    let known = BTreeSet::from_iter(&expected);
+    let mut seen = BTreeSet::new();
     let repeated = Vec::from_iter(found.iter().filter(|value| !seen.insert(*value)));
     let sample = |values: Vec<&&str>| format!("{} {:?}", values.len(), Vec::from_iter(values.iter().take(3)));
     ensure!(

@@ -94,7 +94,8 @@ impl Load {
     pub(super) fn wait_for_results(&self) -> anyhow::Result<()> {
         eventually("result for each value", || {
             for producer in &self.producers {
-                let (results, sent) = (producer.results()?.len(), self.sent.load(Ordering::SeqCst));
+                let results = producer.results()?.len();
+                let sent = self.sent.load(Ordering::SeqCst);
                 ensure!(results == sent, "{} has {results} of {sent}", producer.name);
             }
             Ok(())

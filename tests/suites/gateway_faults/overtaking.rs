@@ -50,7 +50,8 @@ pub(super) fn a_refusal_makes_java_repeat_nothing(site: &mut Site) -> anyhow::Re
     results(4)?;
     java.send(0, last)?;
 
-    let (results, stored) = (results(5)?, site.read(TOPIC)?);
+    let results = results(5)?;
+    let stored = site.read(TOPIC)?;
     let acknowledged = results.iter().filter(|(_, result)| result == ACKNOWLEDGED).map(|(value, _)| value);
     ensure!(acknowledged.eq(&stored), "{stored:?} are stored after {results:?}");
     ensure!(results.contains(&(invalid.to_owned(), "INVALID_RECORD".to_owned())), "{results:?}");

@@ -22,7 +22,8 @@ pub(super) fn gives_no_false_versions(port: SocketAddr) -> anyhow::Result<()> {
 
 /// Checks that the substitute serves only franz-go, loses no write with `acks=0`, and does not describe itself. `first` is broker 1.
 pub(super) fn has_a_harmless_substitute(port: SocketAddr, first: SocketAddr) -> anyhow::Result<()> {
-    let (topic, direct) = (&format!("unacknowledged-{}", port.port()), &mut Client::new(first, ""));
+    let topic = &format!("unacknowledged-{}", port.port());
+    let direct = &mut Client::new(first, "");
     // No substitute leads both partitions.
     create(first, topic, &[&[1, 2], &[2, 1]])?;
     (0..2).try_for_each(|partition| direct.offset(topic, partition, LATEST).map(drop))?;

@@ -46,7 +46,8 @@ impl Members {
 
     /// Writes a value, and waits until each member has committed it. None may have had an error, or read a value twice.
     pub(super) fn commit(&mut self, value: &str) -> anyhow::Result<()> {
-        let (leader, request) = (To::Leader(TOPIC.to_owned(), 0), produce(TOPIC, &[value])?);
+        let leader = To::Leader(TOPIC.to_owned(), 0);
+        let request = produce(TOPIC, &[value])?;
         let response = Client::new(self.first, "").call(&leader, (9, &request), |one| produced(one).0)?;
         ensure!(produced(&response).0 == 0, "{response:?}");
         self.values.push((value.to_owned(), ACKNOWLEDGED.to_owned()));

@@ -55,7 +55,8 @@ fn one_broker_lost(site: &mut Site<'_>) -> anyhow::Result<()> {
     lost_broker::create(site.first()?, lost_broker::UNREPLICATED, &[&[3]])?;
     members.commit("before")?;
     site.kafka.kill(3)?;
-    let (first, ports) = (site.first()?, site.gateways.each_ref().map(|one| port_after(one.address(), 3)));
+    let first = site.first()?;
+    let ports = site.gateways.each_ref().map(|one| port_after(one.address(), 3));
     ports.into_iter().try_for_each(lost_broker::gives_no_false_versions)?;
     site.wait_for_replicas(2)?;
     members.commit("after")?;

@@ -88,7 +88,8 @@ impl Cluster {
 
     /// Gives a user the password that begins with `word`.
     pub(super) fn set_password(&self, mechanism: &str, user: &str, word: &str) -> anyhow::Result<()> {
-        let (server, config) = (self.kafka.bootstrap(), format!("{mechanism}=[password={word}{SECRET}]"));
+        let server = self.kafka.bootstrap();
+        let config = format!("{mechanism}=[password={word}{SECRET}]");
         self.configs
             .succeed(&["--bootstrap-server", &server, "--alter", "--user", user, "--add-config", &config])
             .map(drop)

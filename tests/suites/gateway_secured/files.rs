@@ -22,8 +22,9 @@ pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
     Setup::new(cluster, vec![("till", cluster.plain("shop"))]).run(|running| {
         // A refused login stays on the status page, so this comes before any.
         invalid(running)?;
-        let (file, first, second) =
-            (running.login_file("new"), cluster.scram("new", "shop"), cluster.scram("new", "audit"));
+        let file = running.login_file("new");
+        let first = cluster.scram("new", "shop");
+        let second = cluster.scram("new", "audit");
         let prometheus = Prometheus::watch(&[running.gateway.metrics_address()?])?;
         running.refuses(&first)?;
         running.reports("the folder --logins has no file new.properties")?;
@@ -43,7 +44,8 @@ pub(super) fn changes(cluster: &Cluster) -> anyhow::Result<()> {
 
 /// Checks that an invalid file stops only its user, whose own password the cluster would accept.
 fn invalid(running: &Running<'_>) -> anyhow::Result<()> {
-    let (cluster, file) = (running.cluster, running.login_file("audit"));
+    let cluster = running.cluster;
+    let file = running.login_file("audit");
     let valid = cluster.plain("audit");
     for text in
         [valid.replace("password=", "pasword="), valid.replace("SASL_SSL", "SASL_PLAINTEXT"), String::new()]
@@ -69,7 +71,8 @@ fn invalid(running: &Running<'_>) -> anyhow::Result<()> {
 }
 
 fn as_saved(running: &Running<'_>) -> anyhow::Result<()> {
-    let (cluster, text) = (running.cluster, running.cluster.scram("shop", "shop"));
+    let cluster = running.cluster;
+    let text = running.cluster.scram("shop", "shop");
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let kcat = format!("{}ssl.ca.location={}", Programs::password("PLAIN", "shop"), cluster.path("ca.pem"));
     let files: [(&str, Vec<u8>); 6] = [
@@ -91,7 +94,8 @@ fn as_saved(running: &Running<'_>) -> anyhow::Result<()> {
 
 /// Checks the change of a password that the login file only refers to.
 pub(super) fn rotation(cluster: &Cluster) -> anyhow::Result<()> {
-    let (old, password) = (cluster.scram("rotated", "rotated"), format!("rotated{SECRET}"));
+    let old = cluster.scram("rotated", "rotated");
+    let password = format!("rotated{SECRET}");
     let secret = cluster.file(&password)?;
     Setup::new(cluster, vec![("rotated", old.replace(&password, &format!("${{file:{secret}}}")))]).run(
         |running| {

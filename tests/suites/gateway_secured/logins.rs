@@ -145,7 +145,8 @@ pub(super) fn certificates(cluster: &Cluster, programs: &Programs) -> anyhow::Re
 
 /// Checks a cluster that knows the gateway by its certificate, which no client may borrow.
 pub(super) fn certificates_at_the_cluster(cluster: &Cluster) -> anyhow::Result<()> {
-    let (own, client) = (cluster.certificate("server.pem"), cluster.certificate("client.pem"));
+    let own = cluster.certificate("server.pem");
+    let client = cluster.certificate("client.pem");
     let with_both = Setup::new(cluster, vec![("audit", cluster.plain("audit"))]);
     Setup { own: own.clone() + &with_both.own, ..with_both }.run(|running| {
         running.admits(&cluster.plain("audit"), "audit")?;

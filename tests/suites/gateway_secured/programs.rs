@@ -44,7 +44,8 @@ impl Programs {
 
     /// Checks that Java's producer writes to the topic of this user.
     pub(super) fn java(&self, running: &Running<'_>, properties: &str, user: &str) -> anyhow::Result<()> {
-        let (topic, value) = (format!("of-{user}"), uuid::Uuid::new_v4().to_string());
+        let topic = format!("of-{user}");
+        let value = uuid::Uuid::new_v4().to_string();
         let output = self.produce(running, properties, &topic, &value)?;
         let stored = running.cluster.admin.fetch_all((&topic, 0), 0)?;
         ensure!(
@@ -61,7 +62,8 @@ impl Programs {
         properties: &str,
         user: &str,
     ) -> anyhow::Result<()> {
-        let (topic, value) = (format!("of-{user}"), uuid::Uuid::new_v4().to_string());
+        let topic = format!("of-{user}");
+        let value = uuid::Uuid::new_v4().to_string();
         self.kcat(running, properties, &["-P", "-t", &topic], &value)?.success()?;
         let read = self.kcat(running, properties, &["-C", "-e", "-t", &topic], "")?.success()?;
         ensure!(read.matches(&value).count() == 1, "{value} in {read}");
@@ -95,7 +97,8 @@ impl Programs {
         topic: &str,
         value: &str,
     ) -> anyhow::Result<Output> {
-        let (server, file) = (running.gateway.bootstrap(), running.cluster.file(properties)?);
+        let server = running.gateway.bootstrap();
+        let file = running.cluster.file(properties)?;
         let arguments = [
             "--bootstrap-server",
             &server,
@@ -134,7 +137,8 @@ impl Programs {
             "ssl.ca.location={}\nssl.endpoint.identification.algorithm=none\n",
             running.cluster.path("ca.pem")
         );
-        let (server, file) = (running.gateway.bootstrap(), running.cluster.file(&(trust + properties))?);
+        let server = running.gateway.bootstrap();
+        let file = running.cluster.file(&(trust + properties))?;
         self.kcat.output(
             &[&["-b", &server, "-F", &file, "-m", "60"], arguments].concat(),
             format!("{input}\n").as_bytes(),

@@ -72,7 +72,8 @@ fn verdicts(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> {
     for properties in [cluster.plain("audit"), cluster.token("guest")?] {
         let direct =
             Client::connect_with(cluster.kafka.listener(1, "SASL_SSL")?, running.security(&properties)?)?;
-        let (expected, client) = (write(&direct, "orders", VALID)?, running.connect(&properties)?);
+        let expected = write(&direct, "orders", VALID)?;
+        let client = running.connect(&properties)?;
         for value in [VALID, INVALID] {
             let response = write(&client, "orders", value)?;
             ensure!(
@@ -90,8 +91,8 @@ fn by_host(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> {
     let connect = |address| {
         Client::connect_with(forward_from("127.0.0.2", address)?, running.security(&cluster.plain("shop"))?)
     };
-    let (direct, forwarded) =
-        (connect(cluster.kafka.listener(1, "SASL_SSL")?)?, connect(running.gateway.address())?);
+    let direct = connect(cluster.kafka.listener(1, "SASL_SSL")?)?;
+    let forwarded = connect(running.gateway.address())?;
     ensure!(write(&direct, "orders", INVALID)?.error_code == 0);
     let manual = fs::read_to_string(verbatim_tests::workspace().join("docs/operate/gateway.md"))?;
     for line in manual.lines().filter_map(|line| line.strip_prefix("$acls ")?.split('#').next()) {
@@ -115,7 +116,8 @@ fn by_host(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> {
 fn another_user(running: &Running<'_>) -> anyhow::Result<()> {
     // That user may be unable to reach the build folder. A copy by this process could still be open in another test's child.
     let folder = tempfile::tempdir()?;
-    let (program, port) = (folder.path().join("verbatim"), running.gateway.address().port().to_string());
+    let program = folder.path().join("verbatim");
+    let port = running.gateway.address().port().to_string();
     fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
     run(Command::new("install").arg(verbatim_tests::programs::verbatim()?).arg(&program), b"")?.success()?;
     for arguments in ["module status", "module remove has-id --topics orders"] {

@@ -29,11 +29,11 @@ pub(super) fn own_password(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 pub(super) fn listener(cluster: &Cluster) -> anyhow::Result<()> {
-    let (certificate, keys) =
-        (cluster.file(&fs::read_to_string(cluster.path("server.pem"))?)?, cluster.file("")?);
+    let certificate = cluster.file(&fs::read_to_string(cluster.path("server.pem"))?)?;
+    let keys = cluster.file("")?;
     let issuer = Issuer::new(keys.as_ref())?;
-    let (mut setup, password) =
-        (Setup::new(cluster, vec![("till", cluster.plain("shop"))]), cluster.file("first")?);
+    let mut setup = Setup::new(cluster, vec![("till", cluster.plain("shop"))]);
+    let password = cluster.file("first")?;
     setup.listener += &format!("ssl.keystore.password=${{file:{password}}}\n");
     setup.listener +=
         &format!("ssl.keystore.location={certificate}\nsasl.oauthbearer.jwks.endpoint.url=file://{keys}\n");
@@ -52,7 +52,8 @@ pub(super) fn listener(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 fn plain_passwords(running: &Running<'_>) -> anyhow::Result<()> {
-    let (cluster, file) = (running.cluster, running.file_of("listener-config"));
+    let cluster = running.cluster;
+    let file = running.file_of("listener-config");
     let changed = fs::read_to_string(&file)?.replace(&format!("till{SECRET}"), &format!("next{SECRET}"));
     fs::write(&file, "")?;
     running.reports("the previous secrets remain valid")?;
@@ -78,7 +79,9 @@ fn issuer_keys(running: &Running<'_>, issuer: &Issuer, keys: &str) -> anyhow::Re
 }
 
 fn expiry(running: &Running<'_>, file: &str) -> anyhow::Result<()> {
-    let (valid, key, mut expired) = (fs::read(file)?, KeyPair::generate()?, CertificateParams::default());
+    let valid = fs::read(file)?;
+    let key = KeyPair::generate()?;
+    let mut expired = CertificateParams::default();
     let prometheus = Prometheus::watch(&[running.gateway.metrics_address()?])?;
     expired.not_after = date_time_ymd(2001, 1, 1);
     fs::write(file, key.serialize_pem() + &expired.self_signed(&key)?.pem())?;

@@ -68,10 +68,8 @@ fn under_load(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> 
         cluster.scram("shop", "shop"),
         running.gateway.bootstrap()
     );
-    let (file, load) = (
-        cluster.file(&properties)?,
-        "--topic steady --num-records 2000 --throughput 50 --record-size 100 --print-metrics",
-    );
+    let file = cluster.file(&properties)?;
+    let load = "--topic steady --num-records 2000 --throughput 50 --record-size 100 --print-metrics";
     let output =
         programs.load.succeed(&Vec::from_iter(load.split(' ').chain(["--command-config", &file])))?;
     let total = |name: &str| {
@@ -79,7 +77,8 @@ fn under_load(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> 
         line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
             .with_context(|| format!("no {name} in {output}"))
     };
-    let (renewed, closed) = (total("successful-reauthentication")?, total("connection-close")?);
+    let renewed = total("successful-reauthentication")?;
+    let closed = total("connection-close")?;
     // On a busy machine, a request can arrive after the end of its session, as it can without a gateway.
     println!("Java has renewed {renewed} sessions, and lost {closed} connections");
     ensure!(renewed > 0.0 && total("failed-reauthentication")? == 0.0, "{output}");

@@ -38,13 +38,15 @@ pub(super) struct Running<'a> {
 impl<'a> Setup<'a> {
     /// Returns the options for SASL_SSL on both sides. The broker does not know the users `till` and `stranger`.
     pub(super) fn new(cluster: &'a Cluster, logins: Vec<(&'a str, String)>) -> Self {
-        let (own, listener) = (cluster.plain("gateway"), plain_users(&["shop", "audit", "till", "stranger"]));
+        let own = cluster.plain("gateway");
+        let listener = plain_users(&["shop", "audit", "till", "stranger"]);
         Self { cluster, upstream: "SASL_SSL", own, listen: "SASL_SSL://127.0.0.1:0", listener, logins }
     }
 
     fn command(&self) -> anyhow::Result<(Command, TempDir)> {
-        let (cluster, logins, mut command) =
-            (self.cluster, tempfile::tempdir()?, Command::new(programs::verbatim()?));
+        let cluster = self.cluster;
+        let logins = tempfile::tempdir()?;
+        let mut command = Command::new(programs::verbatim()?);
         command.args([
             "gateway",
             "--bootstrap-server",
@@ -164,7 +166,8 @@ pub(super) fn write(client: &Client, topic: &str, value: &str) -> anyhow::Result
 }
 
 pub(super) fn acts_as(client: &Client, user: &str) -> anyhow::Result<()> {
-    let (own, other) = (format!("of-{user}"), if user == "shop" { "of-audit" } else { "of-shop" });
+    let own = format!("of-{user}");
+    let other = if user == "shop" { "of-audit" } else { "of-shop" };
     let topics = client.call(&MetadataRequest::default().with_topics(None))?.topics;
     let names = topics.into_iter().filter_map(|topic| Some(topic.name?.to_string()));
     let seen = Vec::from_iter(names.filter(|name| name.starts_with("of-") || name == STORE));

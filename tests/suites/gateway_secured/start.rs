@@ -23,7 +23,8 @@ pub(super) fn permissions(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 pub(super) fn options(cluster: &Cluster) -> anyhow::Result<()> {
-    let (usual, shop) = (|| Setup::new(cluster, Vec::new()), cluster.plain("shop"));
+    let usual = || Setup::new(cluster, Vec::new());
+    let shop = cluster.plain("shop");
     let no_login = ["the cluster requires a login", "--logins", "ANONYMOUS.properties"];
     Setup { listen: "127.0.0.1:0", ..usual() }.fails(USAGE, &no_login)?;
     Setup { listen: "127.0.0.1:0", logins: vec![("shop", shop.clone())], ..usual() }

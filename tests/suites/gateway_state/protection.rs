@@ -38,7 +38,8 @@ pub(super) fn altering(topics: &[&'static str], policy: &'static str) -> Increme
 }
 
 pub(super) fn clients_cannot_change_the_topic(site: &mut Site) -> anyhow::Result<()> {
-    let (wire, direct) = (&mut Wire::connect(site.gateway.address())?, &mut client(&site.old)?);
+    let wire = &mut Wire::connect(site.gateway.address())?;
+    let direct = &mut client(&site.old)?;
     direct.create(OTHER)?;
     for version in 0..=1 {
         let response = wire.call(version, &altering(&BOTH, "delete"))?;

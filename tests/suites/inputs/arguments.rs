@@ -7,9 +7,12 @@ use super::{Desk, utf16};
 
 #[test]
 fn commands_accept_the_usual_forms() -> anyhow::Result<()> {
-    let (desk, homes) = (Desk::new()?, (Home::new()?, Home::new()?));
-    let (source, target) = (homes.0.start()?, homes.1.start()?);
-    let (old, new) = (source.address(), target.address());
+    let desk = Desk::new()?;
+    let homes = (Home::new()?, Home::new()?);
+    let source = homes.0.start()?;
+    let target = homes.1.start()?;
+    let old = source.address();
+    let new = target.address();
     desk.expect(
         &format!("topic create --topic a --bootstrap-server PLAINTEXT://{old},"),
         0,
@@ -41,10 +44,12 @@ fn commands_accept_the_usual_forms() -> anyhow::Result<()> {
 
 #[test]
 fn errors_of_connections_name_the_side_and_its_options() -> anyhow::Result<()> {
-    let (desk, home) = (Desk::new()?, Home::new()?);
+    let desk = Desk::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("a", 1, &[])?;
-    let (up, down) = (host.address(), free_address()?);
+    let up = host.address();
+    let down = free_address()?;
     let source = ["the source uses --source and --source-command-config"];
     let target = ["the target uses --target and --command-config"];
     for (command, code) in [("mirror --dry-run", 1), ("verify", 2)] {
@@ -91,7 +96,8 @@ fn a_tilde_is_the_home_folder_unless_the_data_is_in_a_folder_of_this_name() -> a
 
 #[test]
 fn tokens_and_scenarios_can_have_any_usual_encoding() -> anyhow::Result<()> {
-    let (desk, control) = (Desk::new()?, free_address()?.port());
+    let desk = Desk::new()?;
+    let control = free_address()?.port();
     let token = desk.write("token", "\u{feff}sixteen characters\r\n")?;
     let listen = format!("localhost:{control}");
     let home = Home::new()?.arguments(&["--control-listen", &listen, "--control-token-file", &token]);

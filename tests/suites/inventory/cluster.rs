@@ -32,7 +32,8 @@ fn copies_in_a_cluster_get_the_replicas_and_groups_of_their_source() -> anyhow::
     assert_eq!(scene.new.number("share queue two")?, 6);
     scene.old.run("commit idle two 0 3 \n share queue two 2")?;
     scene.expect(&format!("mirror --once {options}"), 0, &[])?;
-    let (committed, mirror) = (Instant::now(), scene.spawn(&format!("mirror {options}"))?);
+    let committed = Instant::now();
+    let mirror = scene.spawn(&format!("mirror {options}"))?;
     assert_eq!((scene.new.number("offset idle two 0")?, scene.new.number("share queue two")?), (3, 2));
     scene.expect(&format!("verify {options}"), 0, &different)?;
 

@@ -13,14 +13,18 @@ fn command(line: &str, source: &str, target: &str) -> anyhow::Result<Command> {
 
 #[test]
 fn source_and_target_must_be_two_clusters_with_their_own_brokers() -> anyhow::Result<()> {
-    let (advertised, alias) = (Proxy::bind(1, Faults::NONE)?, Proxy::bind(1, Faults::NONE)?);
-    let (old, new) =
-        (Home::new()?.arguments(&["--advertise", &advertised.address().to_string()]), Home::new()?);
+    let advertised = Proxy::bind(1, Faults::NONE)?;
+    let alias = Proxy::bind(1, Faults::NONE)?;
+    let old = Home::new()?.arguments(&["--advertise", &advertised.address().to_string()]);
+    let new = Home::new()?;
     advertised.forward_to(old.address());
     alias.forward_to(new.address());
-    let (source, target) = (old.start()?, new.start()?);
+    let source = old.start()?;
+    let target = new.start()?;
     source.create_topic("orders", 1, &[])?;
-    let (source, target, alias) = (source.bootstrap(), target.bootstrap(), alias.address().to_string());
+    let source = source.bootstrap();
+    let target = target.bootstrap();
+    let alias = alias.address().to_string();
     check(run::run(&mut command("mirror --once", &source, &target)?, b"")?, 0, &[])?;
     advertised.forward_to(new.address());
     for (line, code) in [("mirror --once", 1), ("mirror --dry-run", 1), ("verify", 2)] {
@@ -37,8 +41,10 @@ fn source_and_target_must_be_two_clusters_with_their_own_brokers() -> anyhow::Re
 
 #[test]
 fn a_mirror_ends_with_a_remedy_if_its_host_is_replaced() -> anyhow::Result<()> {
-    let (old, new) = (Home::new()?, Home::new()?);
-    let (source, target) = (old.start()?, new.start()?);
+    let old = Home::new()?;
+    let new = Home::new()?;
+    let source = old.start()?;
+    let target = new.start()?;
     source.create_topic("orders", 1, &[EXACT])?;
     source
         .verbatim(&["produce", "--topic", "orders", "--offset", "0", "--epoch", "0"], b"one\ntwo\n")?

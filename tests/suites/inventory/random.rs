@@ -111,12 +111,15 @@ impl Model {
     }
 
     fn act(&mut self, scene: &mut Scene) -> anyhow::Result<()> {
-        let (topic, group) = (self.below(self.ends.len()), self.below(4));
+        let topic = self.below(self.ends.len());
+        let group = self.below(4);
         let ends = self.ends.get(topic).cloned().unwrap_or_default();
-        let (partition, setting, value) = (self.below(ends.len()), self.below(SETTINGS.len()), self.below(2));
+        let partition = self.below(ends.len());
+        let setting = self.below(SETTINGS.len());
+        let value = self.below(2);
         let (key, default, values) = SETTINGS.get(setting).context("no setting")?;
-        let (value, end) =
-            (values.get(value).context("no value")?, ends.get(partition).copied().unwrap_or(0));
+        let value = values.get(value).context("no value")?;
+        let end = ends.get(partition).copied().unwrap_or(0);
         let command = match self.below(12) {
             0 if self.ends.len() < 6 => {
                 self.ends.push(vec![0]);

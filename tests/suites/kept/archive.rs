@@ -32,7 +32,8 @@ pub(super) struct Archive {
 
 impl Archive {
     pub(super) fn unpack(release: &str, name: &str) -> anyhow::Result<Self> {
-        let (kept, unpacked) = (folder(release), TempDir::new()?);
+        let kept = folder(release);
+        let unpacked = TempDir::new()?;
         let file = kept.join(format!("{name}.tar.gz"));
         run::run(Command::new("tar").arg("-xzf").arg(file).current_dir(&unpacked), b"")?.success()?;
         Ok(Self { kept, unpacked })

@@ -65,7 +65,8 @@ pub(super) fn compare(kept: &[Ran], today: &[Ran]) -> anyhow::Result<()> {
         kept.len()
     );
     for (kept, today) in kept.iter().zip(today) {
-        let (line, printed) = (&kept.line, json!(today.shapes));
+        let line = &kept.line;
+        let printed = json!(today.shapes);
         ensure!((line, kept.exit) == (&today.line, today.exit), "{kept:?} is now {today:?}");
         for shape in &kept.shapes {
             ensure!(today.shapes.iter().any(|one| covers(one, shape)), "{line}: no {shape} in {printed}");

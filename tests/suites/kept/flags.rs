@@ -34,7 +34,8 @@ fn check(line: &str) -> anyhow::Result<()> {
     let help = with_help(command, "")?.success()?;
     let mut words = rest.split_whitespace();
     let Some(flag) = words.next() else { return Ok(()) };
-    let (name, takes_value) = (flag.trim_end_matches('='), flag.ends_with('='));
+    let name = flag.trim_end_matches('=');
+    let takes_value = flag.ends_with('=');
     accepts(command, &format!("--{name}"), takes_value)?;
     let entry = entry(&help, name);
     for fact in words {

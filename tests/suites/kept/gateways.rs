@@ -82,7 +82,8 @@ fn go_on(gateway: &Gateway, clusters: &(Kafka, Kafka), clients: &Clients) -> any
 #[test]
 #[ignore = "manual: writes the archive of a release; see tests/kept/README.md"]
 fn manual_write_kept_gateways() -> anyhow::Result<()> {
-    let ((release, program), work) = (given_release()?, TempDir::new()?);
+    let (release, program) = given_release()?;
+    let work = TempDir::new()?;
     let archive = folder(&release).join("gateways.tar.gz");
     ensure!(!archive.exists(), "{} exists, and is never changed", archive.display());
     let settings = fs::read_to_string(folder(&release).join("broker.properties"))?;
@@ -98,7 +99,9 @@ fn manual_write_kept_gateways() -> anyhow::Result<()> {
     // The first search creates the coordinators' topic.
     wire.call(3, &FindCoordinatorRequest::default().with_key("shop".into()).with_key_type(1))?;
     let mut init = |id| Producer::start(wire, id, TIMEOUT_MS).map(|new| (new.id, new.epoch));
-    let (idempotent, zombie, transactional) = (init(None)?, init(TRANSACTIONAL_ID)?, init(TRANSACTIONAL_ID)?);
+    let idempotent = init(None)?;
+    let zombie = init(TRANSACTIONAL_ID)?;
+    let transactional = init(TRANSACTIONAL_ID)?;
     let (topic_id, leader_epoch) = metadata(wire)?;
     let mut clients = Clients { topic_id, leader_epoch, idempotent, transactional, zombie };
     clients.write(wire, 0)?;
@@ -117,7 +120,8 @@ fn manual_write_kept_gateways() -> anyhow::Result<()> {
 impl Clients {
     /// Lets both producers write the record with this sequence.
     fn write(&self, wire: &mut Wire, sequence: i32) -> anyhow::Result<()> {
-        let ([first, second], mut shop) = (values(sequence), producer(TRANSACTIONAL_ID, self.transactional));
+        let [first, second] = values(sequence);
+        let mut shop = producer(TRANSACTIONAL_ID, self.transactional);
         ensure!(producer(None, self.idempotent).write(wire, sequence, &first)? == 0);
         ensure!(shop.begin(wire, sequence, &second)? == 0);
         ensure!(shop.end(wire, true)? == 0);

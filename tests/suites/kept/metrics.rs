@@ -32,7 +32,8 @@ fn check_some(served: &str, is_due: impl Fn(&str) -> bool) -> anyhow::Result<()>
 
 #[test]
 fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
-    let (kept, file) = (home_with_data("329cb8dd")?, NamedTempFile::new()?);
+    let kept = home_with_data("329cb8dd")?;
+    let file = NamedTempFile::new()?;
     let source = kept.start()?;
     fs::write(
         &file,
@@ -42,7 +43,8 @@ fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0", "--config-file", &config]);
     let host = home.start()?;
     watch(&host, &home.data())?;
-    let (address, mut last) = (host.metrics_address()?, Ok(()));
+    let address = host.metrics_address()?;
+    let mut last = Ok(());
     // Many series appear only once the mirror has copied something, and one after a refusal.
     let complete = wait_for("complete metrics", Duration::from_secs(60), || {
         for partition in [COPY, WATCHED] {

@@ -87,7 +87,8 @@ impl Pair {
 
     /// Starts the command line of the release with today's program.
     fn migrate(&self, phase: &str, options: &str) -> anyhow::Result<Migrating> {
-        let (source, target) = (self.source.kafka.bootstrap(), self.target.kafka.bootstrap());
+        let source = self.source.kafka.bootstrap();
+        let target = self.target.kafka.bootstrap();
         let line = format!(
             "migrate --direct --source {source} --target {target} --topics {phase}[.].* --groups {phase} \
              --acls --fence --markers-max 100 --quiet-ms 500 --yes {options}"
@@ -113,7 +114,8 @@ impl Pair {
 
     /// Checks that `verify` reports what the release did wrong in complete copies.
     fn names_flaws(&self) -> anyhow::Result<()> {
-        let (source, target) = (self.source.kafka.bootstrap(), self.target.kafka.bootstrap());
+        let source = self.source.kafka.bootstrap();
+        let target = self.target.kafka.bootstrap();
         for (topic, code, text) in [
             ("history.events", 1, "skips the record"),
             ("history.table", 0, "only the target has transaction markers"),

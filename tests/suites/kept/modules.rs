@@ -37,7 +37,8 @@ fn a_rule_of_a_cluster_reaches_an_upgraded_host_and_a_new_one() -> anyhow::Resul
             Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]).arguments(&access),
         )
     };
-    let (kept, empty) = (home("100")?, home("101")?);
+    let kept = home("100")?;
+    let empty = home("101")?;
     copy(&archive.path("member"), &kept.data())?;
     let upgraded = kept.start()?;
     refuses(&upgraded, 1).beside("the upgraded host", || upgraded.log())?;
@@ -76,7 +77,8 @@ fn record(offset: i64) -> String {
 
 /// Writes a value at the end of the copy until it is judged, and checks the error code.
 fn write(host: &Host, end: i64, value: &str, code: i16) -> anyhow::Result<()> {
-    let (tag, bytes) = (order((end, 1), (0, end + 1), 1), batch(end, 1, &[value])?);
+    let tag = order((end, 1), (0, end + 1), 1);
+    let bytes = batch(end, 1, &[value])?;
     let response = eventually(|| {
         let response = Client::connect(host.address())?.produce(COPY, Some(&tag), &bytes)?;
         ensure!([0, INVALID_RECORD].contains(&response.error_code), "{response:?}");

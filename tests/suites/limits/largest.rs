@@ -68,7 +68,8 @@ fn the_largest_requests_of_every_api_stay_within_the_memory_limits() -> anyhow::
     good.round()?;
     let before = host.status_kib("VmHWM")?;
     let most = u64::try_from(sum()? / KIB)?;
-    let (mut asked, mut growth) = (0, 0);
+    let mut asked = 0;
+    let mut growth = 0;
     for api in APIS {
         for (what, frame) in requests(api, id)? {
             let what = || format!("{} v{what}", api.key.name());

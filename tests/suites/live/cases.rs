@@ -46,8 +46,8 @@ fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
         refusals::a_hanging_transaction_is_named(site, fleet)?;
         announce("live: two cut-overs have fallen back");
 
-        let (mut producers, slow) =
-            (Producers::before_switch(site, raises_epoch)?, SlowConsumer::start(site)?);
+        let mut producers = Producers::before_switch(site, raises_epoch)?;
+        let slow = SlowConsumer::start(site)?;
         let mut waiting = raw::connect(&site.gateways[0])?;
         let id = waiting
             .send(FETCH_VERSION, &fetch("limited-idle").with_min_bytes(1).with_max_wait_ms(TIMEOUT_MS))?;

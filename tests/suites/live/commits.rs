@@ -25,7 +25,8 @@ const REBALANCE_IN_PROGRESS: i16 = 27;
 struct Member(ConsumerGroupHeartbeatRequest);
 
 pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> anyhow::Result<()> {
-    let (first, second) = (&mut raw::connect(&site.gateways[0])?, &mut raw::connect(&site.gateways[1])?);
+    let first = &mut raw::connect(&site.gateways[0])?;
+    let second = &mut raw::connect(&site.gateways[1])?;
     let mut member = Member::new();
     member.wait_for_topics(first, 1)?;
     member.commit(first, [4, 4], [0, 0])?;

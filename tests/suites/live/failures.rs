@@ -107,7 +107,8 @@ impl Applications<'_> {
     }
 
     fn a_refused_login_is_shown_until_it_succeeds(&self) -> anyhow::Result<()> {
-        let (gateways, file) = (&self.site.gateways, self.site.clusters.folder().join("new/shop"));
+        let gateways = &self.site.gateways;
+        let file = self.site.clusters.folder().join("new/shop");
         let login = fs::read_to_string(self.site.new_login())?;
         replace(&file, &login.replace("another-secret", "wrong"))?;
         wait_for("refusal", PATIENCE, || Ok((!self.write(RECORD)?.status.success()).then_some(())))?;

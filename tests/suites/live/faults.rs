@@ -59,8 +59,8 @@ fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
 #[test]
 #[ignore = "long: 72 faults between clusters of three brokers, or of one with VERBATIM_BROKERS=1"]
 fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
-    let (brokers, settings) =
-        (setting("VERBATIM_BROKERS", 3)?, ["controllers=all", "broker.session.timeout.ms=9000"]);
+    let brokers = setting("VERBATIM_BROKERS", 3)?;
+    let settings = ["controllers=all", "broker.session.timeout.ms=9000"];
     let Some(site) = Site::start(brokers.try_into()?, &settings, &settings)? else { return Ok(()) };
     // The lengths have no common divisor, so each pair occurs once.
     let cases = FAULTS.into_iter().cycle().zip(STEPS.into_iter().cycle()).take(FAULTS.len() * STEPS.len());
@@ -73,7 +73,8 @@ fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
 
 /// Pauses a gateway that has drained.
 fn a_missing_gateway_is_named(site: &Site) -> anyhow::Result<()> {
-    let ([gateway, _], command) = (&site.gateways, site.migrate_until("copy-rest")?);
+    let [gateway, _] = &site.gateways;
+    let command = site.migrate_until("copy-rest")?;
     gateway.signal(Signal::STOP)?;
     command.signal(Signal::CONT)?;
     command.end(1)?.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop)
@@ -81,10 +82,13 @@ fn a_missing_gateway_is_named(site: &Site) -> anyhow::Result<()> {
 
 /// Makes a switch for each case that `VERBATIM_PARTS` selects, as in `kill-gateway`, `seal` or `kill-gateway@seal`, and judges each by itself.
 fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow::Result<()> {
-    let (mut random, mut judge, mut failed) = (Random::announced("live"), Judge::default(), Vec::new());
+    let mut random = Random::announced("live");
+    let mut judge = Judge::default();
+    let mut failed = Vec::new();
     fleet.errors = Some(Vec::new());
     for &(fault, step) in cases {
-        let (name, began) = (format!("{fault}@{step}"), Instant::now());
+        let name = format!("{fault}@{step}");
+        let began = Instant::now();
         if ![fault, step, &name].into_iter().any(parts::is_selected) {
             announce(&format!("NOT RUN live: the part {name}, which is not in VERBATIM_PARTS"));
             continue;

@@ -22,7 +22,8 @@ fn a_job_moves_and_leaves_the_gateway() -> anyhow::Result<()> {
         // The records have an old timestamp.
         bench::client(site.active())?.create_topic(topic, 1, &[("retention.ms", "-1")])?;
     }
-    let (folder, seconds) = (TempDir::new()?, setting("VERBATIM_CHECKPOINT_SECONDS", 20)?);
+    let folder = TempDir::new()?;
+    let seconds = setting("VERBATIM_CHECKPOINT_SECONDS", 20)?;
     let start = |bootstrap: &str, seconds: u64, savepoint: Option<&str>| {
         let mut command = Command::new(flink.program());
         Application::start(
@@ -30,8 +31,8 @@ fn a_job_moves_and_leaves_the_gateway() -> anyhow::Result<()> {
             command.arg(bootstrap).arg(folder.path()).arg(seconds.to_string()).args(savepoint),
         )
     };
-    let (front, input) =
-        (site.gateway.bootstrap(), Mutex::new((Wire::connect(site.gateway.broker(1)?)?, 0_usize)));
+    let front = site.gateway.bootstrap();
+    let input = Mutex::new((Wire::connect(site.gateway.broker(1)?)?, 0_usize));
     let feed = || {
         let (wire, number) = &mut *input.lock().map_err(|_| anyhow::anyhow!("a panic"))?;
         ensure!(codes(&wire.call(9, &produce("in", &[&number.to_string()])?)?) == [(0, 0)]);

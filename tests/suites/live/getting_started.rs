@@ -28,7 +28,8 @@ fn follow(Plain { gateway, clusters: [old, new], .. }: &Plain) -> anyhow::Result
         ("old:9092", old.bootstrap()),
         ("new:9092", new.bootstrap()),
     ];
-    let (printed, mut consumer) = (NamedTempFile::new()?, None);
+    let printed = NamedTempFile::new()?;
+    let mut consumer = None;
     let has_printed = |records: &str| {
         wait_for(records, PATIENCE, || Ok((fs::read_to_string(&printed)? == records).then_some(())))
     };

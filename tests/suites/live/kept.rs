@@ -34,7 +34,8 @@ fn the_records_of_an_earlier_switch_are_understood() -> anyhow::Result<()> {
 fn understand(format: u8, copy_id: &str) -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
     let Some(kafka) = Kafka::start()? else { return Ok(()) };
-    let (bootstrap, client) = (kafka.bootstrap(), bench::client(&kafka)?);
+    let bootstrap = kafka.bootstrap();
+    let client = bench::client(&kafka)?;
     client.create_topic(raw::TOPIC, 1, &[])?;
     let topics = client.call(&MetadataRequest::default().with_topics(None))?.topics;
     let id = topics.first().context("no topic")?.topic_id.as_u128().to_string();
@@ -72,7 +73,8 @@ fn understand(format: u8, copy_id: &str) -> anyhow::Result<()> {
 #[test]
 fn the_records_of_an_earlier_fail_over_are_understood() -> anyhow::Result<()> {
     let (Some(kcat), Some(kafka)) = (tools::find("kcat")?, Kafka::start()?) else { return Ok(()) };
-    let (bootstrap, records) = (kafka.bootstrap(), fs::read(workspace().join("tests/kept/fail-over-1.txt"))?);
+    let bootstrap = kafka.bootstrap();
+    let records = fs::read(workspace().join("tests/kept/fail-over-1.txt"))?;
     Gateway::start(&bootstrap, &[])?.stop()?;
     kcat.succeed_with(&["-P", "-b", &bootstrap, "-t", GATEWAYS_TOPIC, "-K", " "], &records)?;
     // Nothing listens at the address of the lost cluster.
@@ -98,8 +100,8 @@ fn manual_keep_a_switch() -> anyhow::Result<()> {
         site.active().run(&format!("create {} 1 1", raw::TOPIC))?;
         Producers::before_switch(site, false)?;
         site.switch("")?;
-        let (kcat, machine) =
-            (tools::find("kcat")?.context("no kcat")?, fs::read_to_string("/proc/sys/kernel/hostname")?);
+        let kcat = tools::find("kcat")?.context("no kcat")?;
+        let machine = fs::read_to_string("/proc/sys/kernel/hostname")?;
         for (side, cluster) in [("source", &site.clusters.old), ("target", &site.clusters.new)] {
             let all = kcat.succeed(&[
                 "-C",

@@ -40,13 +40,12 @@ fn the_chart_runs_a_gateway_and_a_migration() -> anyhow::Result<()> {
     let Some(clusters) = Clusters::start_with(STEADY, &["cluster.id=dGhlLW5ldy1jbHVzdGVyIQ"])? else {
         return Ok(());
     };
-    let (image, scene) = (Image::unpack(&package)?, Scene::set_up(clusters)?);
+    let image = Image::unpack(&package)?;
+    let scene = Scene::set_up(clusters)?;
     scene.wrong_values_are_refused()?;
     scene.install()?;
-    let (pod, log) = (
-        Pod::of(&scene.api, &image, "deploy/kafka", scene.port)?,
-        scene.clusters.folder().join("gateway.log"),
-    );
+    let pod = Pod::of(&scene.api, &image, "deploy/kafka", scene.port)?;
+    let log = scene.clusters.folder().join("gateway.log");
     ensure!(pod.probe("startup")?.status.code() == Some(1));
     let mut gateway = Container(pod.main()?.stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?);
     let used = wait_for("startup probe", PATIENCE, || {
@@ -72,7 +71,8 @@ impl Scene {
             ("--topics, \".*", "--topics, \"limited.*".to_owned()),
             ("orders", TOPIC.to_owned()),
         ];
-        let (page, authority) = (Page::read("operate/kubernetes", &own)?, Authority::create(folder)?);
+        let page = Page::read("operate/kubernetes", &own)?;
+        let authority = Authority::create(folder)?;
         for (name, cluster) in [("old", &clusters.old), ("new", &clusters.new)] {
             fs::create_dir_all(folder.join("logins").join(name))?;
             fs::copy(

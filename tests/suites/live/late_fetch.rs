@@ -16,11 +16,13 @@ const TOPICS: [(&str, usize); 2] = [("small", 10), ("large", 900_000)];
 #[test]
 fn a_late_response_of_the_former_cluster_is_emptied() -> anyhow::Result<()> {
     let Some(site) = Plain::start(1, [Duration::ZERO; 2])? else { return Ok(()) };
-    let (former, mut waiting) = (&mut Wire::connect(site.active().bootstrap().parse()?)?, Vec::new());
+    let former = &mut Wire::connect(site.active().bootstrap().parse()?)?;
+    let mut waiting = Vec::new();
     for (topic, _) in TOPICS {
         bench::create_topic(&bench::client(site.active())?, topic, 1)?;
         let forwarded = || site.gateway.metric("verbatim_gateway_requests_total");
-        let (before, mut wire) = (forwarded()?, Wire::connect(site.gateway.broker(1)?)?);
+        let before = forwarded()?;
+        let mut wire = Wire::connect(site.gateway.broker(1)?)?;
         let id = wire.send(VERSION, &fetch(topic).with_min_bytes(1).with_max_wait_ms(i32::MAX))?;
         wait_for("forwarded fetch", PATIENCE, || Ok((forwarded()? > before).then_some(())))?;
         waiting.push((wire, id));

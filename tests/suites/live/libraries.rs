@@ -80,7 +80,8 @@ fn all_libraries_restart_between_waves() -> anyhow::Result<()> {
 }
 
 fn restart_between_waves(secured: &Secured<'_>, programs: &[Tool], worker: &Tool) -> anyhow::Result<()> {
-    let (mut connect, mut read) = (Connect::start_secured(worker, secured)?, [0; LIBRARIES.len()]);
+    let mut connect = Connect::start_secured(worker, secured)?;
+    let mut read = [0; LIBRARIES.len()];
     let topics = format!("{},topic:{}", wave("topic"), connect::TOPIC);
     let groups = format!("{},{}", wave("group"), connect::GROUPS);
     for options in [&topics, &groups, &format!("--back {topics}"), ""] {
@@ -160,7 +161,8 @@ pub(super) fn wait_for_progress(application: &Application) -> anyhow::Result<()>
 pub(super) fn check(application: &Application) -> anyhow::Result<()> {
     let name = application.name;
     let (written, read) = wait_for(&format!("last records of {name}"), PATIENCE, || {
-        let (written, read) = (lines(application, "wrote")?.pop(), lines(application, "read")?);
+        let written = lines(application, "wrote")?.pop();
+        let read = lines(application, "read")?;
         let written = written.map(|count| count.parse::<usize>()).transpose()?;
         Ok(written.filter(|written| read.len() >= *written).map(|written| (written, read)))
     })?;
@@ -175,7 +177,8 @@ pub(super) fn check(application: &Application) -> anyhow::Result<()> {
 
 /// Returns the numbers that were read, which must rise in each partition.
 fn numbers(read: &[String]) -> anyhow::Result<Vec<usize>> {
-    let (mut last, mut numbers) = (BTreeMap::new(), Vec::new());
+    let mut last = BTreeMap::new();
+    let mut numbers = Vec::new();
     for line in read {
         let (partition, number) = line.split_once(' ').context("no number")?;
         let number: usize = number.parse()?;

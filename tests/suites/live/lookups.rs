@@ -27,7 +27,8 @@ fn continuing_producers_need_few_lookups_and_keep_their_order() -> anyhow::Resul
     // The line to a distant cluster counts its requests.
     let Some(mut site) = Plain::start(1, [Duration::ZERO, Duration::from_millis(10)])? else { return Ok(()) };
     bench::create_topic(&bench::client(site.active())?, TOPIC, ALL.end.try_into()?)?;
-    let (wire, mut producers) = (&mut Wire::connect(site.gateway.broker(1)?)?, Vec::new());
+    let wire = &mut Wire::connect(site.gateway.broker(1)?)?;
+    let mut producers = Vec::new();
     for _ in 0..PRODUCERS {
         let producer = Producer::start(wire, None, 0)?;
         write(wire, &producer, ALL, 0, 0)?;
@@ -73,7 +74,8 @@ fn resume(wire: &mut Wire, producer: &Producer) -> anyhow::Result<()> {
 
 /// Lets each producer write over its own connection, while the broker is paused.
 fn write_together(site: &mut Plain, producers: &[Producer]) -> anyhow::Result<()> {
-    let ([_, new], mut sent) = (&mut site.clusters, Vec::new());
+    let [_, new] = &mut site.clusters;
+    let mut sent = Vec::new();
     new.freeze(1, true)?;
     for producer in producers {
         let mut wire = Wire::connect(site.gateway.broker(1)?)?;

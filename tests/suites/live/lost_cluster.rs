@@ -33,7 +33,8 @@ fn no_consumer_skips_a_record_after_the_loss_of_the_old_cluster() -> anyhow::Res
     // A killed broker can register again only after its session. This test waits for the real lease.
     let Some(site) = Site::start(1, &["broker.session.timeout.ms=9000"], &[])? else { return Ok(()) };
     site.run(|site| {
-        let (mut fleet, page) = (Fleet::start(site, PACE, &ROLES)?, page(site)?);
+        let mut fleet = Fleet::start(site, PACE, &ROLES)?;
+        let page = page(site)?;
         let reader = lose_old_cluster(site, &mut fleet)?;
         let planned = page.section("1. See what is lost")?.follow()?;
         let other_server =
@@ -78,7 +79,8 @@ fn gateways_that_were_lost_too_are_replaced_by_an_estimate() -> anyhow::Result<(
     let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
         let roles = [(Family::Java, "produce eager"), (Family::FranzGo, "produce")];
-        let (mut fleet, page) = (Fleet::start(site, PACE, &roles)?, page(site)?);
+        let mut fleet = Fleet::start(site, PACE, &roles)?;
+        let page = page(site)?;
         let reader = lose_old_cluster(site, &mut fleet)?;
         site.gateways.iter_mut().try_for_each(Gateway::kill)?;
         page.section("2. Promote the copies")?.follow()?;
@@ -105,7 +107,8 @@ fn the_clients_return_if_the_new_cluster_is_lost_after_a_switch() -> anyhow::Res
             PACE,
             &[(Family::Java, "produce eager"), (Family::Librdkafka, "produce cooperative")],
         )?;
-        let (_, reader) = (replacements(site)?, Reader::start(site)?);
+        replacements(site)?;
+        let reader = Reader::start(site)?;
         site.switch("")?;
         require_ids(&site.gateways[0], &[INPUT])?;
         let reader = reader.pause_beyond(&mut fleet)?;
@@ -134,9 +137,10 @@ fn the_clients_return_if_the_new_cluster_is_lost_after_a_switch() -> anyhow::Res
 fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Result<()> {
     let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
-        let (mut fleet, _) =
-            (Fleet::start(site, PACE, &[(Family::Java, "produce eager")])?, replacements(site)?);
-        let (reader, command) = (Reader::start(site)?, site.migrate_until("copy-rest")?);
+        let mut fleet = Fleet::start(site, PACE, &[(Family::Java, "produce eager")])?;
+        replacements(site)?;
+        let reader = Reader::start(site)?;
+        let command = site.migrate_until("copy-rest")?;
         fleet.errors = Some(Vec::new());
         site.gateways.iter().try_for_each(|gateway| gateway.signal(Signal::STOP))?;
         command.signal(Signal::CONT)?;
@@ -160,7 +164,8 @@ fn gateways_that_never_reached_the_new_cluster_need_no_estimate() -> anyhow::Res
 fn neither_a_restart_nor_an_outdated_copy_of_the_rules_hides_anything() -> anyhow::Result<()> {
     let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
     site.run(|site| {
-        let (mut fleet, page) = (Fleet::start(site, PACE, &[(Family::FranzGo, "produce")])?, page(site)?);
+        let mut fleet = Fleet::start(site, PACE, &[(Family::FranzGo, "produce")])?;
+        let page = page(site)?;
         drop(mirror(site, &fleet)?);
         fleet.wait_for_progress()?;
         fleet.stop(&fleet.instances(|_| true))?;
@@ -238,7 +243,8 @@ impl Reader {
 
 /// Starts a mirror, and waits until it has copied records, and commits of each group.
 fn mirror(site: &Site, fleet: &Fleet) -> anyhow::Result<Killed> {
-    let (clusters, log) = (&site.clusters, site.clusters.folder().join("mirror.log"));
+    let clusters = &site.clusters;
+    let log = site.clusters.folder().join("mirror.log");
     let groups = Vec::from_iter(fleet.applications.iter().filter(|(_, one)| !one.is_producer()));
     let selection = if groups.is_empty() { "--topics limited.*" } else { EVERYTHING };
     let mut mirror = clusters.new.mirror(User::Admin, clusters.old.bootstrap(), selection)?;

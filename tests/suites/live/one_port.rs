@@ -48,11 +48,13 @@ fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
         return Ok(());
     };
     site.run(|site| {
-        let (authority, port) = (Authority::create(site.clusters.folder())?, free_ports()?.port());
+        let authority = Authority::create(site.clusters.folder())?;
+        let port = free_ports()?.port();
         secrets::create(site)?;
         site.clusters.old.run("create forbidden 1 1")?;
         let configuration = set_up(site, port)?;
-        (site.bootstrap, site.variables) = (format!("bootstrap.{DOMAIN}:{port}"), authority.variables());
+        site.bootstrap = format!("bootstrap.{DOMAIN}:{port}");
+        site.variables = authority.variables();
         clients_reach_gateways_that_are_not_ready(site, &authority, &configuration, port)?;
         let _haproxy = start_balancer(site, &configuration, port)?;
 
@@ -89,8 +91,8 @@ fn clients_run_on_one_port_while_everything_changes() -> anyhow::Result<()> {
 }
 
 fn start_balancer(site: &Site, configuration: &str, port: u16) -> anyhow::Result<Killed> {
-    let (file, program) =
-        (site.clusters.folder().join("haproxy.cfg"), tools::find("haproxy")?.context("no HAProxy")?);
+    let file = site.clusters.folder().join("haproxy.cfg");
+    let program = tools::find("haproxy")?.context("no HAProxy")?;
     fs::write(&file, configuration)?;
     let log = File::create(file.with_extension("log"))?;
     let started = Killed(Command::new(program.program()).args(["-db", "-f"]).arg(file).stderr(log).spawn()?);
@@ -185,13 +187,15 @@ fn set_up(site: &mut Site, port: u16) -> anyhow::Result<String> {
         ("10.0.0.2", BALANCER.to_owned()),
     ];
     let page = Page::read("operate/one-port", &[&own[..], &replacements(site)?].concat())?;
-    let ([listener, metrics], [options], [mut balancer]) =
-        (page.blocks("properties")?, page.blocks("toml")?, page.blocks("haproxy")?);
+    let [listener, metrics] = page.blocks("properties")?;
+    let [options] = page.blocks("toml")?;
+    let [mut balancer] = page.blocks("haproxy")?;
     fs::write(folder.join("listener.properties"), listener)?;
     fs::write(folder.join("metrics.properties"), metrics)?;
     for (number, gateway) in site.gateways.iter_mut().enumerate() {
-        let (listen, metrics, file) =
-            (free_ports()?, free_ports()?, folder.join(format!("gateway-{number}.toml")));
+        let listen = free_ports()?;
+        let metrics = free_ports()?;
+        let file = folder.join(format!("gateway-{number}.toml"));
         fs::write(
             &file,
             options
@@ -248,8 +252,8 @@ fn restart(site: &mut Site, number: usize) -> anyhow::Result<()> {
         let restarts = command == "systemctl restart verbatim-gateway";
         restarts.then(|| gateway.stop().and_then(|()| gateway.start_again())).transpose().map(|_| restarts)
     })?;
-    let (started, log) =
-        (gateway.metric("verbatim_gateway_connections")?, site.clusters.folder().join("haproxy.log"));
+    let started = gateway.metric("verbatim_gateway_connections")?;
+    let log = site.clusters.folder().join("haproxy.log");
     // Only a connection through the balancer shows that it uses the gateway again.
     let port = site.bootstrap.rsplit(':').next().unwrap_or_default().to_owned();
     let mut held = Vec::new();

@@ -85,7 +85,8 @@ impl Producer {
             .with_transaction_timeout_ms(timeout_ms);
         let code = patiently(|| {
             let response = wire.call(4, &request)?;
-            (new.id, new.epoch) = (response.producer_id.0, response.producer_epoch);
+            new.id = response.producer_id.0;
+            new.epoch = response.producer_epoch;
             Ok(response.error_code)
         })?;
         ensure!(code == 0);
@@ -140,7 +141,8 @@ impl Producer {
         patiently(|| {
             let response = wire.call(if self.raises_epoch { 5 } else { 3 }, &request)?;
             if self.raises_epoch && response.error_code == 0 {
-                (self.id, self.epoch) = (response.producer_id.0, response.producer_epoch);
+                self.id = response.producer_id.0;
+                self.epoch = response.producer_epoch;
             }
             Ok(response.error_code)
         })

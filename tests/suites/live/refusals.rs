@@ -23,14 +23,17 @@ pub(super) fn the_plan_lists_the_clients(site: &Site, fleet: &Fleet) -> anyhow::
 
 pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> anyhow::Result<()> {
     let front = std::mem::replace(&mut fleet.bootstrap, site.active().bootstrap().to_owned());
-    let (group, left_out) = (Fleet::name(Family::Java, "eager"), Fleet::name(Family::FranzGo, "copy"));
-    let (member, producer) = (fleet.add(&group)?, fleet.add(&Fleet::name(Family::Java, "produce"))?);
+    let group = Fleet::name(Family::Java, "eager");
+    let left_out = Fleet::name(Family::FranzGo, "copy");
+    let member = fleet.add(&group)?;
+    let producer = fleet.add(&Fleet::name(Family::Java, "produce"))?;
     fleet.bootstrap = front;
     // The new cluster does not have this user.
     let logins = ["old", "new"].map(|side| site.clusters.folder().join(side).join("fixed.properties"));
     fs::write(&logins[1], fs::read_to_string(site.new_login())?.replace("\"limited\"", "\"fixed\""))?;
     fs::copy(site.active().properties(User::Fixed), &logins[0])?;
-    let (mut unprepared, wire) = (site.gateway_without_target()?, &mut raw::connect(&site.gateways[0])?);
+    let mut unprepared = site.gateway_without_target()?;
+    let wire = &mut raw::connect(&site.gateways[0])?;
     let leave = raw::join(wire, "limited-long-session", "consumer", TIMEOUT_MS + 1)?;
     Producer::start(wire, Some("limited-long-transaction"), TIMEOUT_MS + 1)?;
     fleet.wait_for_instances()?;
@@ -82,7 +85,8 @@ pub(super) fn a_missing_permission_is_named(site: &Site) -> anyhow::Result<()> {
 
 pub(super) fn a_hanging_transaction_is_named(site: &Site, fleet: &mut Fleet) -> anyhow::Result<()> {
     // Its name comes first among any open transactions.
-    let (wire, name) = (&mut raw::connect(&site.gateways[1])?, "limited-0-hanging");
+    let wire = &mut raw::connect(&site.gateways[1])?;
+    let name = "limited-0-hanging";
     let mut producer = Producer::start(wire, Some(name), TIMEOUT_MS)?;
     ensure!(producer.begin(wire, 0, "hanging")? == 0);
     let mut command = site.migrate(&format!("{EVERYTHING} --yes"))?;

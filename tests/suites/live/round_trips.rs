@@ -92,14 +92,16 @@ fn eventful_trip(site: &mut Site, fleet: &mut Fleet) -> anyhow::Result<()> {
 }
 
 fn switch(site: &mut Site, fleet: &mut Fleet, options: &str) -> anyhow::Result<()> {
-    let (began, before) = (Instant::now(), classic_assignments(fleet));
+    let began = Instant::now();
+    let before = classic_assignments(fleet);
     site.switch(options)?;
     fleet.wait_for_progress().with_context(|| format!("after switch {}", site.switches))?;
     let longest = |are_producers| {
         let all = fleet.applications.iter().filter(|(_, one)| one.is_producer() == are_producers);
         all.map(|(name, one)| (one.longest_pause(began), name.as_str())).max().unwrap_or_default()
     };
-    let ((writes, producer), (reads, group)) = (longest(true), longest(false));
+    let (writes, producer) = longest(true);
+    let (reads, group) = longest(false);
     announce(&format!(
         "live: switch {} took {:.0?}; {producer} paused for {writes:.1?}, and {group} for {reads:.1?}",
         site.switches,
@@ -113,7 +115,8 @@ fn switch(site: &mut Site, fleet: &mut Fleet, options: &str) -> anyhow::Result<(
 
 fn static_member_can_repeat_its_join(site: &Site) -> anyhow::Result<()> {
     const UNRELEASED_INSTANCE_ID: i16 = 111;
-    let (gateway, group) = (&site.gateways[0], GroupId("limited-repeated".into()));
+    let gateway = &site.gateways[0];
+    let group = GroupId("limited-repeated".into());
     let found =
         raw::connect(gateway)?.call(3, &FindCoordinatorRequest::default().with_key(group.0.clone()))?;
     let mut wire = raw::connect_to(gateway, found.node_id.0)?;
@@ -183,7 +186,8 @@ fn leave(site: &Site, fleet: &mut Fleet) -> anyhow::Result<()> {
 
 fn are_listed(site: &Site, instances: Vec<String>) -> anyhow::Result<()> {
     // Kafka Streams appends the names of its clients.
-    let (pattern, mut pages) = (regex::Regex::new(r#""client_id":"(limited[^."]*\.\d+)"#)?, String::new());
+    let pattern = regex::Regex::new(r#""client_id":"(limited[^."]*\.\d+)"#)?;
+    let mut pages = String::new();
     let expected = BTreeSet::from_iter(instances.iter().map(String::as_str));
     let listed = wait_for("list of the clients", PATIENCE, || {
         pages = Value::from(site.status("clients")?).to_string();

@@ -23,10 +23,12 @@ const ROLES: [(Family, &str); 3] = [
 
 /// Returns what the names in the manual stand for, and writes the file `gateway.toml`.
 pub(super) fn replacements(site: &Site) -> anyhow::Result<Vec<(&'static str, String)>> {
-    let (clusters, folder) = (&site.clusters, site.clusters.folder().display());
+    let clusters = &site.clusters;
+    let folder = site.clusters.folder().display();
     let [old, new] =
         [&clusters.old, &clusters.new].map(|one| one.properties(User::Admin).display().to_string());
-    let (source, target) = (clusters.old.bootstrap(), clusters.new.bootstrap());
+    let source = clusters.old.bootstrap();
+    let target = clusters.new.bootstrap();
     let options = format!(
         "bootstrap-server = '{source}'\ncommand-config = '{old}'\n[gateway]\nlisten = 'SASL_PLAINTEXT://127.0.0.1:0'\n\
          listener-config = '{folder}/listener.properties'\ntarget = '{target}'\ntarget-command-config = '{new}'\n"
@@ -63,7 +65,8 @@ fn a_switch_that_fails_or_hangs_is_seen_and_ended() -> anyhow::Result<()> {
     };
     site.run(|site| {
         let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &ROLES)?;
-        let (page, mut judge) = (Page::read("runbooks/switch", &replacements(site)?)?, Judge::default());
+        let page = Page::read("runbooks/switch", &replacements(site)?)?;
+        let mut judge = Judge::default();
         let prometheus = Prometheus::watch(&[site.gateways[0].metrics_address()?])?;
         falls_back(site, fleet, &page)?;
         prometheus.fires("SwitchFellBack")?;
@@ -92,10 +95,8 @@ fn falls_back(site: &Site, fleet: &mut Fleet, page: &Page) -> anyhow::Result<()>
     ensure!(refused.status.code() == Some(1) && refused.stderr.contains("nothing to fail over"), "{refused}");
     let refused = fail_over(site, site.clusters.old.bootstrap(), "")?;
     ensure!(refused.status.code() == Some(1) && refused.stderr.contains("is not lost"), "{refused}");
-    let (file, wrong) = (
-        site.clusters.folder().join("wrong.properties"),
-        fs::read_to_string(site.clusters.old.properties(User::Admin))?,
-    );
+    let file = site.clusters.folder().join("wrong.properties");
+    let wrong = fs::read_to_string(site.clusters.old.properties(User::Admin))?;
     fs::write(&file, wrong.replace("secret", "wrong"))?;
     let refused = fail_over(
         site,

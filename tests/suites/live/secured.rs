@@ -40,7 +40,8 @@ pub(crate) fn on_site(
 fn add_logins(site: &Site) -> anyhow::Result<()> {
     for (side, name) in ["old", "new"].into_iter().flat_map(|side| APPLICATIONS.map(|name| (side, name))) {
         let folder = site.clusters.folder().join(side);
-        let (hidden, own) = (folder.join(".new"), folder.join(name).with_extension("properties"));
+        let hidden = folder.join(".new");
+        let own = folder.join(name).with_extension("properties");
         fs::copy(folder.join("limited.properties"), &hidden).and_then(|_| fs::rename(&hidden, own))?;
     }
     Ok(())
@@ -61,7 +62,8 @@ impl<'a> Secured<'a> {
         partitions: i32,
         prefixes: &[&str],
     ) -> anyhow::Result<Self> {
-        let (old, folder) = (&site.clusters.old, site.clusters.folder());
+        let old = &site.clusters.old;
+        let folder = site.clusters.folder();
         // The new cluster gets these ACLs from the first wave.
         for name in topics.iter().chain(prefixes) {
             for kind in ["TOPIC", "GROUP", "TRANSACTIONAL_ID"] {

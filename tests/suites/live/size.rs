@@ -34,8 +34,8 @@ fn a_crowd_moves_to_a_distant_cluster_after_a_long_transaction() -> anyhow::Resu
     site.migrate("--groups .* --yes --hold-ms 1000")?.end(1)?.says(&refusal)?;
 
     let wire = &mut Wire::connect(site.gateway.broker(1)?)?;
-    let (zombie, mut idle) =
-        (Producer::start(wire, Some("rare"), TIMEOUT_MS)?, Producer::start(wire, Some("rare"), TIMEOUT_MS)?);
+    let zombie = Producer::start(wire, Some("rare"), TIMEOUT_MS)?;
+    let mut idle = Producer::start(wire, Some("rare"), TIMEOUT_MS)?;
     ensure!(idle.begin(wire, 0, "before")? == 0 && idle.end(wire, true)? == 0);
     let mut long = Producer { age_ms: OLD_MS, ..Producer::start(wire, Some("sink-0-1"), TIMEOUT_MS)? };
     ensure!(long.begin(wire, 0, "first")? == 0);
@@ -51,8 +51,8 @@ fn a_crowd_moves_to_a_distant_cluster_after_a_long_transaction() -> anyhow::Resu
     ensure!(command.is_running());
 
     // As Flink does, begin the next transaction before the last one ends.
-    let (mut next, mut second) =
-        (Producer::start(wire, Some("sink-0-2"), TIMEOUT_MS)?, Wire::connect(site.gateway.broker(1)?)?);
+    let mut next = Producer::start(wire, Some("sink-0-2"), TIMEOUT_MS)?;
+    let mut second = Wire::connect(site.gateway.broker(1)?)?;
     scope(|scope| {
         let begun = scope.spawn(|| next.begin(&mut second, 0, "second"));
         sleep(Duration::from_millis(500));
@@ -89,10 +89,8 @@ fn a_large_crowd_moves_within_the_default_hold() -> anyhow::Result<()> {
 fn a_command_outlasts_its_attempt() -> anyhow::Result<()> {
     let Some(mut site) = Plain::start(1, [Duration::ZERO; 2])? else { return Ok(()) };
     bench::client(site.active())?.create_topic(raw::TOPIC, 1, &[])?;
-    let (wire, direct) = (
-        &mut Wire::connect(site.gateway.broker(1)?)?,
-        &mut Wire::connect(site.active().bootstrap().parse()?)?,
-    );
+    let wire = &mut Wire::connect(site.gateway.broker(1)?)?;
+    let direct = &mut Wire::connect(site.active().bootstrap().parse()?)?;
     // The first search creates the coordinators' topic.
     direct.call(3, &FindCoordinatorRequest::default().with_key("rare".into()).with_key_type(1))?;
     let mut idle = Producer::start(wire, Some("rare"), TIMEOUT_MS)?;
@@ -138,7 +136,8 @@ fn a_stored_producer_id_works_without_the_gateway(site: &Plain, wire: &mut Wire)
 /// Asks a distant broker about many partitions at once, each of which has another end.
 fn questions_share_requests(site: &Plain) -> anyhow::Result<()> {
     const COUNT: i32 = 64;
-    let (broker, line) = (bench::client(site.active())?, site.active_line()?);
+    let broker = bench::client(site.active())?;
+    let line = site.active_line()?;
     bench::create_topic(&broker, "asked", COUNT.try_into()?)?;
     for index in 0..COUNT {
         let records = (0..=index).map(|_| ("key", None));
@@ -147,12 +146,11 @@ fn questions_share_requests(site: &Plain) -> anyhow::Result<()> {
             Ok((broker.produce(("asked", index), None, &batch)?.error_code == 0).then_some(()))
         })?;
     }
-    let (cluster, before) = (
-        Cluster::new(ClusterConfig::new([line.address().to_string()])),
-        line.requests(ApiKey::OffsetForLeaderEpoch),
-    );
+    let cluster = Cluster::new(ClusterConfig::new([line.address().to_string()]));
+    let before = line.requests(ApiKey::OffsetForLeaderEpoch);
     let ask = |index| {
-        let (cluster, of) = (cluster.clone(), Partition { topic: "asked".to_owned(), index });
+        let cluster = cluster.clone();
+        let of = Partition { topic: "asked".to_owned(), index };
         async move {
             let end = i64::from(index) + 1;
             let fetched =

@@ -53,11 +53,13 @@ struct Watched {
 
 impl Load {
     fn gets_the_offer(&self, clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-        let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+        let Clusters { old, new, .. } = clusters;
+        let mut ledger = Ledger::default();
         old.run(&format!("create {topic} {} 1", self.partitions))?;
         let roles = format!("{} classic", self.producers);
         let applications = Applications::start_busy(old, topic, "first", &roles, self.rate)?;
-        let (began, mut migration) = (Instant::now(), clusters.migrate(mode, topic, "")?);
+        let began = Instant::now();
+        let mut migration = clusters.migrate(mode, topic, "")?;
         migration.reaches("waiting")?;
         let first = began.elapsed();
         let Watched { offered, obstacles } = watch(&mut migration, self.watched)?;
@@ -81,9 +83,12 @@ impl Load {
 
 /// Follows a command that has just offered the cut-over.
 fn watch(migration: &mut Migrating, time: Duration) -> anyhow::Result<Watched> {
-    let (mut watched, mut is_offered, end) = (Watched::default(), true, Instant::now() + time);
+    let mut watched = Watched::default();
+    let mut is_offered = true;
+    let end = Instant::now() + time;
     loop {
-        let (since, next) = (Instant::now(), migration.next_before(end)?);
+        let since = Instant::now();
+        let next = migration.next_before(end)?;
         if is_offered {
             watched.offered += since.elapsed();
         }

@@ -16,7 +16,8 @@ pub(super) const ALL: [Scenario; 3] = [
 const AT_ONCE: &str = "--yes --quiet-ms 1000";
 
 fn a_denied_abort_can_be_completed(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     let migrate = |options: &str| {
         let options = format!("--topics {topic} --groups {topic}-.* --fence {options}");
         Migrating::start(clusters.command_as(User::Limited, mode, &options)?)

@@ -12,7 +12,9 @@ pub(super) fn stranded_records_are_saved_and_replayed(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, (mut ledger, mut late)) = (clusters, <(Ledger, Ledger)>::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
+    let mut late = Ledger::default();
     let migrate = |options: &str, code| {
         clusters.migrate(mode, topic, &format!("--yes --quiet-ms 1000 {options}"))?.end(code)
     };
@@ -23,14 +25,16 @@ pub(super) fn stranded_records_are_saved_and_replayed(
     Applications::start(new, topic, "second", "idempotent transactional classic")?.stop(&mut ledger)?;
     migrate("", 1)?.says(&["--back --dry-run"])?;
 
-    let (file, ended) = (format!("{topic}.jsonl"), migrate("--back", 1)?);
+    let file = format!("{topic}.jsonl");
+    let ended = migrate("--back", 1)?;
     let shown = ended.says(&["--save-stranded", "--replace"])?.last("migration-plan")?["stranded"].as_array();
     let shown: u64 = shown.into_iter().flatten().filter_map(|one| one["records"].as_u64()).sum();
     ensure!(usize::try_from(shown)? == stranded, "not {stranded} records: {ended}");
     migrate(&format!("--back --replace {topic}"), 1)?.says(&["exist nowhere else"])?;
     migrate(&format!("--back --save-stranded {file}"), 1)?.says(&["--replace"])?;
     migrate(&format!("--back --save-stranded {file} --replace {topic}"), 0)?;
-    let (file, mut saved) = (clusters.folder().join(file), BTreeSet::new());
+    let file = clusters.folder().join(file);
+    let mut saved = BTreeSet::new();
     for line in fs::read_to_string(&file)?.lines() {
         let line: serde_json::Value = serde_json::from_str(line)?;
         let record = ["partition", "offset", "value"].map(|key| line.get(key));

@@ -9,11 +9,12 @@ pub(super) fn a_producer_prevents_the_cut_over(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 2 1"))?;
     Applications::start(old, topic, "first", Applications::ALL)?.stop(&mut ledger)?;
-    let (forgotten, before) =
-        (Applications::start(old, topic, "forgotten", "idempotent")?, traces(old, topic)?);
+    let forgotten = Applications::start(old, topic, "forgotten", "idempotent")?;
+    let before = traces(old, topic)?;
     let ended = clusters.migrate(mode, topic, "--yes --timeout-ms 12000")?.end(1)?;
     ended.says(&["nothing was promoted", &format!("producers still write to {topic}")])?;
     forgotten.stop(&mut ledger)?;
@@ -24,7 +25,8 @@ pub(super) fn a_producer_prevents_the_cut_over(
 }
 
 pub(super) fn a_fence_stops_the_producer(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 2 1"))?;
     for (name, cluster, option) in [("first", old, ""), ("second", new, "--back")] {
         let forgotten = Applications::start(cluster, topic, name, "idempotent transactional")?;
@@ -46,7 +48,8 @@ pub(super) fn a_failed_cut_over_lifts_the_fence(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (old, mut ledger) = (&clusters.old, Ledger::default());
+    let old = &clusters.old;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 2 1"))?;
     let applications = Applications::start(old, topic, "first", "idempotent consumer")?;
     let before = traces(old, topic)?;

@@ -11,7 +11,8 @@ pub(super) fn a_kill_in_every_phase_loses_nothing(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 3 1"))?;
     for (name, cluster, option) in [("first", old, ""), ("second", new, "--back")] {
         let applications = Applications::start(cluster, topic, name, Applications::ALL)?;
@@ -36,7 +37,8 @@ pub(super) fn a_kill_in_every_phase_loses_nothing(
 }
 
 pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 2 1\n acl ALLOW reader READ TOPIC {topic}"))?;
     let applications = Applications::start(old, topic, "first", "idempotent classic")?;
     let before = [traces(old, topic)?, traces(new, topic)?];
@@ -58,7 +60,8 @@ pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic:
     clusters.migrate(mode, topic, "--yes --quiet-ms 1000")?.end(0)?;
     clusters.migrate(mode, topic, "--abort")?.end(1)?.says(&["cannot be undone"])?;
     // A repetition keeps a reset at the target.
-    let (group, again) = (format!("{topic}-classic"), "--yes --quiet-ms 1000");
+    let group = format!("{topic}-classic");
+    let again = "--yes --quiet-ms 1000";
     old.run(&format!("commit {topic}-idle {topic} 0 2"))?;
     clusters.migrate(mode, topic, again)?.end(0)?;
     ensure!(new.run(&format!("offset {topic}-idle {topic} 0"))? == "2", "a late commit was not moved");
@@ -76,7 +79,8 @@ pub(super) fn an_abort_keeps_foreign_records(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 2 1"))?;
     Applications::start(old, topic, "first", "idempotent transactional classic")?.stop(&mut ledger)?;
     let mut migration = clusters.migrate(mode, topic, "--fence --yes --quiet-ms 600000")?;

@@ -7,7 +7,8 @@ use verbatim_tests::client::Client;
 use verbatim_tests::migration::{Applications, Clusters, Ended, Ledger, Migrating, Mode};
 
 pub(super) fn there_and_back_and_there(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     old.run(&format!("create {topic} 3 1 retention.ms=86400000"))?;
     let applications = Applications::start(old, topic, "first", Applications::ALL)?;
     let mut there = clusters.migrate(mode, topic, "")?;
@@ -39,9 +40,10 @@ pub(super) fn there_and_back_and_there(clusters: &Clusters, mode: Mode, topic: &
 }
 
 pub(super) fn topics_move_in_waves(clusters: &Clusters, mode: Mode, prefix: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, [first, second]) =
-        (clusters, ["a", "b"].map(|end| format!("{prefix}-{end}")));
-    let (mut early, mut late) = <(Ledger, Ledger)>::default();
+    let Clusters { old, new, .. } = clusters;
+    let [first, second] = ["a", "b"].map(|end| format!("{prefix}-{end}"));
+    let mut early = Ledger::default();
+    let mut late = Ledger::default();
     old.run(&format!("create {first} 2 1\n create {second} 2 1"))?;
     let staying = Applications::start(old, &second, "old", Applications::ALL)?;
     Applications::start(old, &first, "old", Applications::ALL)?.stop(&mut early)?;
@@ -61,7 +63,8 @@ pub(super) fn a_standby_follows_the_new_cluster(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    let Clusters { old, new, .. } = clusters;
+    let mut ledger = Ledger::default();
     let follows = |standby: &mut Migrating| {
         standby.until("standby", |status| status["is_standby"] == true && status["phase"] == "waiting")
     };

@@ -88,8 +88,10 @@ struct Leg<'a> {
 impl Journey<'_> {
     /// Migrates once for each pause, in alternating directions.
     fn run(&self, pauses: &[(&str, Waking)]) -> anyhow::Result<()> {
-        let (topic, mut ledger) = (self.topic, Ledger::default());
-        let (mut from, mut to) = (&self.clusters.old, &self.clusters.new);
+        let topic = self.topic;
+        let mut ledger = Ledger::default();
+        let mut from = &self.clusters.old;
+        let mut to = &self.clusters.new;
         let replicas = from.kafka.addresses().len();
         from.run(&format!("create {topic} {} {replicas} retention.ms={DAY_MS}", self.partitions))?;
         for (number, &(phase, waking)) in (1..).zip(pauses) {
@@ -98,7 +100,7 @@ impl Journey<'_> {
             let woken =
                 self.overtake(&leg, &mut ledger).and_then(|first| self.wake(&leg, first, &mut ledger));
             woken.with_context(|| format!("leg {number}, {phase}, {waking:?}"))?;
-            (from, to) = (to, from);
+            std::mem::swap(&mut from, &mut to);
         }
         Applications::start(from, topic, "last", Applications::ALL)?.drain(&mut ledger)?;
         announce(&format!("migrate: {topic} has {} records", ledger.acknowledged.len()));
@@ -107,7 +109,8 @@ impl Journey<'_> {
 
     /// Pauses a first command, and lets a second one complete. Only the fence stops the producers. Returns the first one.
     fn overtake(&self, leg: &Leg<'_>, ledger: &mut Ledger) -> anyhow::Result<Migrating> {
-        let (topic, name) = (self.topic, format!("before-{}", leg.number));
+        let topic = self.topic;
+        let name = format!("before-{}", leg.number);
         let producers = Applications::start_busy(leg.from, topic, &name, PRODUCERS, self.rate)?;
         let mut consumers = Some(Applications::start(leg.from, topic, &name, CONSUMERS)?);
         let mut stop_consumers = || consumers.take().map(|running| running.stop(ledger)).transpose();
@@ -142,7 +145,8 @@ impl Journey<'_> {
 
     /// Uses the topic in its new cluster, wakes the first command, and checks that neither it nor `--abort` changes anything.
     fn wake(&self, leg: &Leg<'_>, first: Migrating, ledger: &mut Ledger) -> anyhow::Result<()> {
-        let (topic, name) = (self.topic, format!("after-{}", leg.number));
+        let topic = self.topic;
+        let name = format!("after-{}", leg.number);
         leg.to.run(&format!("set {topic} retention.ms {}", (leg.number + 1) * DAY_MS))?;
         // The groups advance and lose their members, so that Kafka would accept their stale offsets.
         Applications::start_busy(leg.to, topic, &name, Applications::ALL, self.rate)?.drain(ledger)?;
@@ -167,7 +171,8 @@ impl Journey<'_> {
 
     /// Lists the ACLs, groups, configs and committed offsets of the topic in both clusters.
     fn facts(&self, leg: &Leg<'_>) -> anyhow::Result<Vec<String>> {
-        let (topic, mut facts) = (self.topic, Vec::new());
+        let topic = self.topic;
+        let mut facts = Vec::new();
         let mut questions = Vec::from(CONFIGS.map(|key| format!("setting {topic} {key}")));
         for group in CONSUMERS.split(' ') {
             questions

@@ -35,8 +35,10 @@ fn obstacles_come_at_once_and_before_the_fence(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, other) = (clusters, format!("{topic}-other"));
-    let (group, changelog) = (format!("{other}-classic"), format!("{topic}-group-store-changelog"));
+    let Clusters { old, new, .. } = clusters;
+    let other = format!("{topic}-other");
+    let group = format!("{other}-classic");
+    let changelog = format!("{topic}-group-store-changelog");
     create(old, topic)?;
     old.run(&format!(
         "commit {group} {topic} 0 4\n commit {topic}-far {topic} 0 500\n create {changelog} 1 1"
@@ -69,7 +71,8 @@ fn a_group_that_starts_too_early_is_no_success(
     mode: Mode,
     topic: &str,
 ) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, early) = (clusters, format!("{topic}-early"));
+    let Clusters { old, new, .. } = clusters;
+    let early = format!("{topic}-early");
     create(old, topic)?;
     let mut migration = clusters.migrate(mode, topic, "--fence")?;
     migration.reaches("waiting")?;
@@ -138,7 +141,8 @@ fn acls_can_follow_later_but_only_once(clusters: &Clusters, mode: Mode, topic: &
 }
 
 fn a_group_that_moves_later_can_be_reset(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, group) = (clusters, format!("{topic}-late {topic} 0"));
+    let Clusters { old, new, .. } = clusters;
+    let group = format!("{topic}-late {topic} 0");
     let migrate = |options: &str| clusters.migrate(mode, topic, &format!("{AT_ONCE} {options}"));
     create(old, topic)?;
     migrate("")?.end(0)?;
@@ -210,7 +214,8 @@ fn the_way_back_knows_of_retention(clusters: &Clusters, mode: Mode, prefix: &str
 }
 
 fn an_aborted_way_back_strands_nothing(clusters: &Clusters, mode: Mode, prefix: &str) -> anyhow::Result<()> {
-    let (Clusters { old, new, .. }, both) = (clusters, format!("{prefix}-."));
+    let Clusters { old, new, .. } = clusters;
+    let both = format!("{prefix}-.");
     let all @ [trimmed, written] = &["a", "b"].map(|end| format!("{prefix}-{end}"));
     all.iter().try_for_each(|topic| create(old, topic))?;
     clusters.migrate(mode, &both, AT_ONCE)?.end(0)?;

@@ -11,7 +11,8 @@ const WIDTHS: [u32; 2] = [360, 1100];
 /// Leaves pictures of the phases in the folder of the build.
 pub(super) fn every_phase_fits_a_phone(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
     let Some(mut browser) = Browser::start()? else { return Ok(()) };
-    let (Clusters { old, new, .. }, folder) = (clusters, programs::profile_folder()?);
+    let Clusters { old, new, .. } = clusters;
+    let folder = programs::profile_folder()?;
     old.run(&format!("create {topic} 3 1\n write {topic} 0 3000 1000"))?;
     let applications = Applications::start(old, topic, "first", "idempotent classic")?;
     let options = "--metrics-listen 127.0.0.1:0 --bytes-per-second 200kB --quiet-ms 10000";

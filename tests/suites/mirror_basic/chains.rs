@@ -17,10 +17,12 @@ fn lagging(pair: &Pair, topic: &str, end: i64) -> anyhow::Result<()> {
 /// Writes the remaining data: epoch 4 without data from offset 12 on, epoch 5 from 14 on with data from 17 on, and
 /// finally epoch 7.
 fn the_rest(pair: &Pair, topic: &str) -> anyhow::Result<()> {
-    let (entries, batches): (&[(i32, i64)], &[_]) = (&[(4, 12), (5, 14)], &[(17, 5, &["d"] as &[&str])]);
+    let entries: &[(i32, i64)] = &[(4, 12), (5, 14)];
+    let batches: &[_] = &[(17, 5, &["d"] as &[&str])];
     let more = Step { at: (10, 3), batches, entries, epoch: 7, end: 100, ..Step::default() };
     write(&pair.source, (topic, 0), &more)?;
-    let (entries, batches): (&[(i32, i64)], &[_]) = (&[(6, 20), (7, 25)], &[(30, 7, &["e", "f"] as &[&str])]);
+    let entries: &[(i32, i64)] = &[(6, 20), (7, 25)];
+    let batches: &[_] = &[(30, 7, &["e", "f"] as &[&str])];
     let more = Step { at: (18, 5), batches, entries, epoch: 7, end: 100, ..Step::default() };
     write(&pair.source, (topic, 0), &more)?;
     let gap =

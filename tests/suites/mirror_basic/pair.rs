@@ -40,7 +40,8 @@ impl Pair {
 
     /// Starts hosts in these data folders.
     pub(crate) fn of(from: Home, to: Home) -> anyhow::Result<Self> {
-        let (source, copy) = (from.start()?, to.start()?);
+        let source = from.start()?;
+        let copy = to.start()?;
         let clients = (Client::connect(source.address())?, Client::connect(copy.address())?);
         Ok(Self { from: (from, source), to: (to, copy), source: clients.0, copy: clients.1 })
     }
@@ -73,11 +74,13 @@ impl Pair {
         let partition = i32::try_from(partition)?;
         let responses = |client: &Client, name: &str| -> anyhow::Result<_> {
             let id = (name, partition);
-            let (start, end) = (client.earliest(id)?, client.latest(id)?);
+            let start = client.earliest(id)?;
+            let end = client.latest(id)?;
             let epochs = (-1..=end.1 + 1).map(|epoch| client.epoch_end(id, epoch));
             Ok((start, end, epochs.collect::<Result<Vec<_>, _>>()?))
         };
-        let (source, copy) = (responses(&self.source, topic)?, responses(&self.copy, name)?);
+        let source = responses(&self.source, topic)?;
+        let copy = responses(&self.copy, name)?;
         ensure!(source == copy, "{topic}-{partition}: source {source:?}, copy {copy:?}");
         Ok(())
     }

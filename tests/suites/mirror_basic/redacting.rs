@@ -142,7 +142,8 @@ fn properties_that_the_target_refuses_stop_the_topic_with_a_remedy() -> anyhow::
     let snapshot = once(config)?;
     let status = only(&snapshot)?;
     assert_eq!(status.state, State::TargetNotExact, "{status:#?}");
-    let (reason, remedy) = (status.reason.as_deref(), status.remedy.as_deref());
+    let reason = status.reason.as_deref();
+    let remedy = status.remedy.as_deref();
     assert!(reason.is_some_and(|reason| reason.contains(REWRITE) && reason.contains("maybe")), "{reason:?}");
     assert!(remedy.is_some_and(|reason| reason.contains("--target-config")), "{remedy:?}");
     pair.stop()

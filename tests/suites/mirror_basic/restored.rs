@@ -44,7 +44,8 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
 fn a_copy_never_continues_with_a_different_history() -> anyhow::Result<()> {
     let proxy = Proxy::bind(0, Faults::NONE)?;
     let home = Home::new()?.arguments(&["--advertise", &proxy.address().to_string()]);
-    let (data, backup) = (home.data(), home.data().with_file_name("backup"));
+    let data = home.data();
+    let backup = home.data().with_file_name("backup");
     let Pair { from: (home, host), to, source, copy: target } = Pair::of(home, Home::new()?)?;
     for topic in ["live", "alike"] {
         source.create_topic(topic, 1, &[])?;
@@ -62,7 +63,8 @@ fn a_copy_never_continues_with_a_different_history() -> anyhow::Result<()> {
     let config = |topic| -> anyhow::Result<MirrorConfig> {
         Ok(MirrorConfig { source: ClusterConfig::new([proxy.address()]), ..pair.config(&[topic])? })
     };
-    let (live, alike) = (config("live")?, config("alike")?);
+    let live = config("live")?;
+    let alike = config("alike")?;
     ensure!(only(&once(alike.clone())?)?.state == State::CaughtUp);
     let mirror = Running::start(live)?;
     mirror.until_end(("live", 0), 12)?;

@@ -28,7 +28,8 @@ fn batches_above_the_returned_high_watermark_are_copied() -> anyhow::Result<()> 
     let broker = host.address();
     // The thread ends with the test process.
     thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(between(client, broker))));
-    let (source, to) = (Client::connect(broker)?, Home::new()?);
+    let source = Client::connect(broker)?;
+    let to = Home::new()?;
     let copy = to.start()?;
     let client = Client::connect(copy.address())?;
     let pair = Pair { from: (home, host), to: (to, copy), source, copy: client };
@@ -55,8 +56,10 @@ type Asked = Arc<Mutex<HashMap<i32, (i16, i16)>>>;
 /// watermark is lowered to that offset.
 fn between(client: TcpStream, broker: SocketAddr) -> anyhow::Result<()> {
     let broker = TcpStream::connect(broker)?;
-    let (asked, mut seen) = (Asked::default(), HashSet::new());
-    let (mut from_client, mut to_broker) = (client.try_clone()?, broker.try_clone()?);
+    let asked = Asked::default();
+    let mut seen = HashSet::new();
+    let mut from_client = client.try_clone()?;
+    let mut to_broker = broker.try_clone()?;
     let noted = Arc::clone(&asked);
     thread::spawn(move || {
         while let Ok(frame) = read(&mut from_client) {
@@ -71,7 +74,8 @@ fn between(client: TcpStream, broker: SocketAddr) -> anyhow::Result<()> {
         }
         let _ = to_broker.shutdown(Shutdown::Both);
     });
-    let (mut from_broker, mut to_client) = (broker, client);
+    let mut from_broker = broker;
+    let mut to_client = client;
     thread::spawn(move || {
         while let Ok(frame) = read(&mut from_broker) {
             let id = frame.first_chunk().copied().map(i32::from_be_bytes).unwrap_or_default();

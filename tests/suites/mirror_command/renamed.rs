@@ -52,7 +52,8 @@ fn copies_are_renamed_and_groups_refer_to_them() -> anyhow::Result<()> {
     ensure!(partition["topic"] == "orders" && partition["target_topic"] == COPY, "{last}");
     ensure!(partition["batches"] == 0 && last["totals"]["percent"] == 100, "{last}");
 
-    let (home, target) = (pair.home, pair.target);
+    let home = pair.home;
+    let target = pair.target;
     target.stop()?;
     ensure!(segments::log_bytes(&home.data(), COPY, 0)? == written, "the copy's segments differ");
     Ok(())
@@ -97,7 +98,8 @@ fn impossible_names_stop_only_their_own_topics() -> anyhow::Result<()> {
 
 /// Returns the exit code and the report of `verbatim verify`.
 fn verify(pair: &Pair, arguments: &[&str]) -> anyhow::Result<(i32, Value)> {
-    let (source, target) = (pair.source.bootstrap(), pair.target.bootstrap());
+    let source = pair.source.bootstrap();
+    let target = pair.target.bootstrap();
     let fixed = ["verify", "--source", &source, "--target", &target, "--groups", ".*", "--output", "json"];
     let ended = pair.target.verbatim(&[&fixed[..], arguments].concat(), b"")?;
     let code = ended.status.code().context("no exit code")?;

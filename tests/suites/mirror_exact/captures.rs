@@ -28,7 +28,8 @@ fn captured_logs_are_stored_exactly_with_the_responses_of_their_broker() -> anyh
     check(&host, &captures, None)?;
     host.stop()?;
     for capture in &captures {
-        let (topic, index) = (capture.partition.topic, u32::try_from(capture.partition.index)?);
+        let topic = capture.partition.topic;
+        let index = u32::try_from(capture.partition.index)?;
         let stored = segments::log_bytes(&home.data(), topic, index)?;
         // Only segments below the log start may have been removed.
         let needed = segments::from_offset(&capture.log, capture.responses.earliest.offset)?;

@@ -179,7 +179,8 @@ impl Pair {
         same_files(&side, &self.home, name)?;
         let found = differences(&side, &self.host, name, true)?;
         let source = segments::headers(&segments::log_bytes(&data, name.0, u32::try_from(name.1)?)?)?;
-        let (first, last) = (source.first().context("empty")?, source.last().context("empty")?);
+        let first = source.first().context("empty")?;
+        let last = source.last().context("empty")?;
         ensure!(first.leader_epoch < last.leader_epoch, "the leader of {name:?} never changed");
         ensure!(found.is_empty(), "source and copy differ\n{}", found.join("\n"));
         Ok(())

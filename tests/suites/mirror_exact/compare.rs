@@ -51,13 +51,15 @@ pub(super) struct Side<'a> {
 /// Checks that the concatenated segments of source and copy are equal from the batch with the source's log start on,
 /// and prints both digests. They must not be empty, except for topics without data.
 pub(super) fn same_files(source: &Side<'_>, home: &Home, name: (&str, i32)) -> anyhow::Result<()> {
-    let ((topic, index), number) = (name, u32::try_from(name.1)?);
+    let (topic, index) = name;
+    let number = u32::try_from(name.1)?;
     let (leader, _) = leader(&source.addresses, name)?;
     let (start, _) = Client::connect(leader)?.earliest(name)?;
     let source = segments::log_bytes(source.data, topic, number)?;
     let source = segments::from_offset(&source, start)?;
     let copy = segments::log_bytes(&home.data(), topic, number)?;
-    let (ours, theirs) = (digest(source), digest(&copy));
+    let ours = digest(source);
+    let theirs = digest(&copy);
     announce(&format!(
         "{topic}-{index} from {start}: SHA-256 source {ours} ({} bytes), copy {theirs} ({} bytes)",
         source.len(),
@@ -76,7 +78,8 @@ pub(super) fn differences(
     is_whole: bool,
 ) -> anyhow::Result<Vec<String>> {
     let log = segments::log_bytes(source.data, name.0, u32::try_from(name.1)?)?;
-    let (times, left) = (times_of(&log)?, segments::headers(&log)?);
+    let times = times_of(&log)?;
+    let left = segments::headers(&log)?;
     let ours = Responses::ask(&source.addresses, name, &times)?;
     let theirs = Responses::ask(&[host.address()], name, &times)?;
     let found = ours.differences(&theirs, (!is_whole).then_some(left.as_slice()));

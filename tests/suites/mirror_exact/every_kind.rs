@@ -49,7 +49,8 @@ fn all_are_copied(source: &EveryKind, home: &Home, host: &Host) -> anyhow::Resul
 
 /// Checks that the verifier reports equality, also for compacted topics, which were copied after the compaction.
 fn the_verifier_says_so(kafka: &Kafka, host: &Host) -> anyhow::Result<()> {
-    let (source, target) = (ClusterConfig::new([kafka.bootstrap()]), ClusterConfig::new([host.bootstrap()]));
+    let source = ClusterConfig::new([kafka.bootstrap()]);
+    let target = ClusterConfig::new([host.bootstrap()]);
     let verifier = Verifier::new(Options::new(source, target, vec![whole_name(".*")?]))?;
     let report = Runtime::new()?.block_on(verifier.run())?;
     let found = report.partitions.iter().map(|found| (found.topic.as_str(), found.partition));
@@ -92,9 +93,10 @@ fn lost_data_and_another_topic_stop_a_copy(
     let statuses = once(config)?;
     let skipped = statuses.first().context("no partition")?;
     ensure!(skipped.state == State::CaughtUp && skipped.skipped.len() == 1, "{skipped:#?}");
-    let (ours, theirs) = (source.kafka.data(), home.data());
-    let (ours, theirs) =
-        (segments::log_bytes(&ours, "retained", 0)?, segments::log_bytes(&theirs, "retained", 0)?);
+    let ours = source.kafka.data();
+    let theirs = home.data();
+    let ours = segments::log_bytes(&ours, "retained", 0)?;
+    let theirs = segments::log_bytes(&theirs, "retained", 0)?;
     let left = segments::from_offset(&ours, 500)?;
     ensure!(
         !left.is_empty() && theirs.ends_with(left),
@@ -106,7 +108,8 @@ fn lost_data_and_another_topic_stop_a_copy(
 /// Checks that a copy stops if the files of a partition are lost while its broker is stopped. The topic then has the
 /// same id, but ends before the copy.
 fn lost_files_stop_a_copy(source: &mut EveryKind, home: &Home, host: &Host) -> anyhow::Result<()> {
-    let (name, topics) = (("stamped", 0), ["stamped", "codecs"]);
+    let name = ("stamped", 0);
+    let topics = ["stamped", "codecs"];
     let copy = || {
         let responses = Responses::ask(&[host.address()], name, &[])?;
         anyhow::Ok((segments::log_bytes(&home.data(), name.0, 0)?, responses))

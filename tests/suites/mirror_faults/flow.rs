@@ -31,8 +31,10 @@ pub(super) struct Flow {
 impl Flow {
     /// Starts writing. The seed determines the data.
     pub(super) fn start(address: SocketAddr, partitions: u32, seed: u64) -> Self {
-        let (halted, start) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicI64::new(0)));
-        let (until, from) = (Arc::clone(&halted), Arc::clone(&start));
+        let halted = Arc::new(AtomicBool::new(false));
+        let start = Arc::new(AtomicI64::new(0));
+        let until = Arc::clone(&halted);
+        let from = Arc::clone(&start);
         let writer = thread::spawn(move || {
             Runtime::new()?.block_on(async {
                 let producer = ExactProducer::start(Config::new(address.to_string()));

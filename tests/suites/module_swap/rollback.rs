@@ -47,7 +47,8 @@ impl<'a> Striking<'a> {
             ensure!(response.error_code == 0 && response.base_offset == 0, "{response:?}");
         }
         let place = ("struck", self.partition);
-        let (end, stored) = (self.client.latest(place)?.0, self.client.fetch_all(place, 0)?);
+        let end = self.client.latest(place)?.0;
+        let stored = self.client.fetch_all(place, 0)?;
         ensure!(end == 1 && stored == self.batch, "{place:?} ends at {end}");
         Ok(())
     }
@@ -69,8 +70,9 @@ fn a_module_that_fails_in_service_is_rolled_back_without_data_loss() -> anyhow::
     swap(&home, &host, "exact-mirroring", &flawed, &[])?.success()?;
 
     let client = Client::connect(host.address())?;
-    let [poison, second, third] =
-        [Striking::new(&client, 0)?, Striking::new(&client, 1)?, Striking::new(&client, 2)?];
+    let poison = Striking::new(&client, 0)?;
+    let second = Striking::new(&client, 1)?;
+    let third = Striking::new(&client, 2)?;
     strike(&home, &host, &client, &[&poison, &second, &third]).beside("the host", || host.log())?;
     for striking in [&poison, &second, &third] {
         striking.succeeds_at_last().beside("the host", || host.log())?;

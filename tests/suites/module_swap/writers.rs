@@ -24,7 +24,8 @@ impl Writers {
         let done = Arc::new(AtomicBool::new(false));
         let places = [("busy", 0), ("busy", 1), ("busy", 2), ("plain", 0)];
         let running = places.map(|place| {
-            let (done, written) = (Arc::clone(&done), Arc::new(AtomicI64::new(0)));
+            let done = Arc::clone(&done);
+            let written = Arc::new(AtomicI64::new(0));
             let count = Arc::clone(&written);
             (written, thread::spawn(move || go_on(address, place, &done, &count)))
         });
@@ -66,7 +67,8 @@ fn go_on(
     written: &AtomicI64,
 ) -> anyhow::Result<()> {
     let client = Client::connect(address)?;
-    let (mut expected, mut end) = (Vec::new(), 0);
+    let mut expected = Vec::new();
+    let mut end = 0;
     while !done.load(Ordering::Relaxed) {
         let value = format!("{topic}-{index} {end}");
         let response = if topic == "busy" {

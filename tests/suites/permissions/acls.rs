@@ -43,7 +43,8 @@ fn pick<T: Copy + Default>(random: &mut Random, all: &[T]) -> T {
 }
 
 pub(super) fn replace_all(cluster: &Target, acls: Vec<AclCreation>) -> anyhow::Result<()> {
-    let (admin, any) = (bench::client(&cluster.kafka)?, 1);
+    let admin = bench::client(&cluster.kafka)?;
+    let any = 1;
     let all = DeleteAclsFilter::default()
         .with_resource_type_filter(any)
         .with_resource_name_filter(None)

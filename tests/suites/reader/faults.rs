@@ -48,7 +48,8 @@ fn reading_continues_after_a_restart_and_ends_with_the_topic() -> anyhow::Result
     let client = Client::connect(host.address())?;
     ensure!(client.produce(("kept", 0), None, &batch(0, 0, &["a"])?)?.error_code == 0);
     drop(client);
-    let (kept, gone) = (partition("kept", 0), partition("gone", 0));
+    let kept = partition("kept", 0);
+    let gone = partition("gone", 0);
     let mut reader = Reading::start(&host.bootstrap(), ReaderConfig::default())?;
     reader.assign(&kept, Seek::Beginning);
     reader.assign(&gone, Seek::Beginning);

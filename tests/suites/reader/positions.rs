@@ -45,7 +45,8 @@ fn a_truncation_is_reported_with_its_first_offset_and_other_partitions_continue(
     let host = home.start()?;
     let client = Client::connect(host.address())?;
     before_truncation(&host, &client, "cut")?;
-    let (cut, other) = (partition("cut", 0), partition("cut", 1));
+    let cut = partition("cut", 0);
+    let other = partition("cut", 1);
     let mut reader = Reading::start(&host.bootstrap(), ReaderConfig::default())?;
     reader.assign(&cut, Seek::Beginning);
     reader.assign(&other, Seek::Beginning);

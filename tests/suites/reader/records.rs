@@ -23,7 +23,8 @@ fn the_reader_returns_the_same_records_as_other_clients() -> anyhow::Result<()> 
     let Some(source) = EveryKind::shared()? else { return Ok(()) };
     let bootstrap = source.bootstrap();
     let client = Client::connect(*source.addresses().first().context("no broker")?)?;
-    let (mut stretches, mut lines) = (Vec::new(), Vec::new());
+    let mut stretches = Vec::new();
+    let mut lines = Vec::new();
     for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
         let config = ReaderConfig { isolation, ..ReaderConfig::default() };
         let mut reader = Reading::start(&bootstrap, config)?;
@@ -49,7 +50,8 @@ fn the_reader_returns_the_same_records_as_other_clients() -> anyhow::Result<()> 
         for program in [&java, &librdkafka] {
             same(program, &bootstrap, isolation, &stretches, &lines)?;
         }
-        (stretches, lines) = (Vec::new(), Vec::new());
+        stretches = Vec::new();
+        lines = Vec::new();
     }
     Ok(())
 }

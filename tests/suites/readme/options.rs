@@ -47,7 +47,8 @@ impl Reference {
         let mut program = Command::new(programs::verbatim()?);
         program.env_clear().args(command.split_whitespace()).arg("-h");
         let help = run::run(&mut program, b"")?.success()?;
-        let (mut commands, mut options) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut options = Vec::new();
         for (heading, body) in help.split("\n\n").filter_map(|section| section.split_once(":\n")) {
             match heading {
                 "Commands" => commands = entries(body)?,
@@ -64,7 +65,8 @@ impl Reference {
 
     /// Describes the new options of a command, and names those that an earlier one has.
     fn list(&mut self, command: &str, options: Vec<Entry>) {
-        let (mut lines, mut shared) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+        let mut lines = Vec::new();
+        let mut shared = BTreeMap::<String, Vec<String>>::new();
         for option in options {
             let flag = option.usage.split(' ').find(|word| word.starts_with("--"));
             if let Some((home, flag)) = self.homes.get(&option).zip(flag) {

@@ -213,7 +213,8 @@ impl Clients {
 
         let level = format!("isolation.level={isolation}");
         let read = |bootstrap: &str, count: usize| -> anyhow::Result<Vec<Value>> {
-            let (partition, count) = (partition.to_string(), count.to_string());
+            let partition = partition.to_string();
+            let count = count.to_string();
             let arguments = [bootstrap, TOPIC, &partition, "0", &count];
             self.java.json_lines(&[&arguments[..], &[&level]].concat())
         };
@@ -222,7 +223,8 @@ impl Clients {
             left.iter().map(|record| described(record, &theirs)).collect::<anyhow::Result<Vec<_>>>()?;
         same(&read(&host, left.len())?, &expected).with_context(place)?;
         if isolation == "read_committed" || partition != TRANSACTIONS {
-            let (partition, count) = (partition.to_string(), left.len().to_string());
+            let partition = partition.to_string();
+            let count = left.len().to_string();
             let ours = self.python.json_lines(&[&host, TOPIC, &partition, "0", &count])?;
             same(&ours, &expected).with_context(place)?;
         }

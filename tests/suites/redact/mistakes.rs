@@ -72,8 +72,10 @@ fn no_topic_is_created_with_an_invalid_rule() -> anyhow::Result<()> {
 
 #[test]
 fn a_mirror_with_an_invalid_rule_copies_nothing() -> anyhow::Result<()> {
-    let (source_home, home) = (Home::new()?, home()?);
-    let (source, host) = (source_home.start()?, home.start()?);
+    let source_home = Home::new()?;
+    let home = home()?;
+    let source = source_home.start()?;
+    let host = home.start()?;
     nothing_is_copied(&source, &host)
         .beside("the host", || host.log())
         .beside("the source", || source.log())?;
@@ -97,8 +99,10 @@ fn nothing_is_copied(source: &Host, host: &Host) -> anyhow::Result<()> {
 
 #[test]
 fn a_mirror_that_cannot_redact_reports_the_remedy() -> anyhow::Result<()> {
-    let (source_home, home) = (Home::new()?, home()?);
-    let (source, host) = (source_home.start()?, home.start()?);
+    let source_home = Home::new()?;
+    let home = home()?;
+    let source = source_home.start()?;
+    let host = home.start()?;
     let ways_out = || {
         write(&source, "without-leave", VALUE)?;
         let refused = mirror((&source, &host), "without-leave", &[MODULE, RULE])?;

@@ -89,7 +89,8 @@ fn nothing_of_lies_is_stored(host: &Host, tag: &RequestTag) -> anyhow::Result<()
     let rewrites = hostile_module::Behaviour::Rewrites.partition();
     let partitions = u32::try_from(hostile_module::Behaviour::ALL.len())?;
     host.create_topic("lies", partitions, &[EXACT, ALLOW, "produce.module=hostile"])?;
-    let (client, partition) = (Client::connect(host.address())?, ("lies", i32::try_from(rewrites)?));
+    let client = Client::connect(host.address())?;
+    let partition = ("lies", i32::try_from(rewrites)?);
     let response = client.produce(partition, Some(tag), &batch(0, 0, &["a"])?)?;
     ensure!(response.error_code == STORAGE_ERROR && end(&response) == Some(0), "{response:?}");
     assert_eq!(client.fetch_all(partition, 0)?, b"");

@@ -83,7 +83,8 @@ impl Source {
         headers: &[&str],
         records: &str,
     ) -> anyhow::Result<()> {
-        let (bootstrap, partition) = (self.kafka.bootstrap(), partition.to_string());
+        let bootstrap = self.kafka.bootstrap();
+        let partition = partition.to_string();
         let to = ["-P", "-b", &bootstrap, "-t", TOPIC, "-p", &partition, "-z", codec, "-K", "|", "-Z"];
         let headers = headers.iter().flat_map(|header| ["-H", header]);
         // Collect all records in one batch.
@@ -105,7 +106,8 @@ pub(super) fn by_kcat(
     partition: i32,
     isolation: &str,
 ) -> anyhow::Result<Vec<Value>> {
-    let (partition, isolation) = (partition.to_string(), format!("isolation.level={isolation}"));
+    let partition = partition.to_string();
+    let isolation = format!("isolation.level={isolation}");
     let from = ["-C", "-b", bootstrap, "-t", TOPIC, "-p", &partition, "-o", "beginning", "-e", "-q", "-J"];
     let mut records = kcat.json_lines(&[&from[..], &["-X", &isolation]].concat())?;
     for record in records.iter_mut().filter_map(Value::as_object_mut) {

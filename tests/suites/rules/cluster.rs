@@ -21,8 +21,10 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let home = |node, more: &[&str]| {
         anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]).arguments(more))
     };
-    let (folder, homes) = (Folder::new()?, [home("100", &PAGE)?, home("101", &[])?]);
-    let (first, second) = (joined(&homes[0], &folder)?, joined(&homes[1], &folder)?);
+    let folder = Folder::new()?;
+    let homes = [home("100", &PAGE)?, home("101", &[])?];
+    let first = joined(&homes[0], &folder)?;
+    let second = joined(&homes[1], &folder)?;
     first.create_topic("orders", 1, &[EXACT])?;
     let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY];
     wait_for("deployment", PATIENCE, || Ok(folder.at(&second, &deploy)?.status.success().then_some(())))
@@ -69,7 +71,8 @@ fn only_a_host_with_the_version_leads(
     let [first, second] = homes;
     // Its earlier modules are compiled already.
     let limited = second.arguments(&["--module-compile-memory", "1MiB"]);
-    let (second, other) = (joined(&limited, folder)?, joined(&first, folder)?);
+    let second = joined(&limited, folder)?;
+    let other = joined(&first, folder)?;
     let third = [verbatim_artifact::suffix_rule()?, &[0, 2, 1, b'm']].concat();
     std::fs::write(folder.0.path().join("third.wasm"), third)?;
     // It may take a moment until the cluster counts that host as running.

@@ -24,7 +24,8 @@ fn an_idempotent_producer_gets_a_final_error_and_continues() -> anyhow::Result<(
         "franz-go" => tools::find("go-paced"),
         _ => tools::python("paced.py"),
     })?;
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     folder.build_in_c("failing.wasm", FAILING, &[])?;
     folder.at(&host, &["deploy", "failing.wasm"])?.success()?;
@@ -71,7 +72,8 @@ fn a_shadow_run_with_failures_deploys_nothing_unless_it_is_forced() -> anyhow::R
     if tools::find("clang")?.is_none() {
         return Ok(());
     }
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("orders", 1, &[FOREVER])?;
     host.create_topic("traps", 1, &[FOREVER, REWRITE])?;
@@ -115,7 +117,8 @@ fn failures_on_made_up_records_or_like_the_module_in_service_need_no_force() -> 
     if tools::find("clang")?.is_none() {
         return Ok(());
     }
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("orders", 1, &[FOREVER])?;
     let on_made_up =

@@ -10,12 +10,14 @@ const MASKING: &str = r#"if (bytes_equal(record.value, "rare")) return verdict_d
 
 #[test]
 fn topics_are_selected_as_by_a_mirror() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     for topic in ["audit.events", "audit-events", "pay-ments"] {
         host.create_topic(topic, 1, &[REWRITE])?;
     }
-    let (deploy, remove) = (&["deploy", "suffix.wasm", "--config", KEY][..], &["remove", "suffix"][..]);
+    let deploy = &["deploy", "suffix.wasm", "--config", KEY][..];
+    let remove = &["remove", "suffix"][..];
     for (command, selection, expected) in [
         (deploy, &["audit.events"][..], "it judges 1 topic (audit.events)"),
         (deploy, &[".*", "--exclude", "pay.*"], "it judges 2 topics (audit-events, audit.events)"),
@@ -36,7 +38,8 @@ fn a_rule_that_changes_records_needs_topics_that_allow_it() -> anyhow::Result<()
     if tools::find("clang")?.is_none() {
         return Ok(());
     }
-    let (folder, home) = (Folder::new()?, Home::new()?.arguments(&PAGE));
+    let folder = Folder::new()?;
+    let home = Home::new()?.arguments(&PAGE);
     let host = home.start()?;
     host.create_topic("allowing", 1, &[REWRITE, FOREVER])?;
     host.create_topic("empty", 1, &[FOREVER])?;

@@ -15,7 +15,8 @@ const ORDER: &str = r#"{"card":1,"mail":2}"#;
 
 #[test]
 fn a_deployment_shows_its_effect() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     let client = Client::connect(host.address())?;
     for (topic, value) in

@@ -19,7 +19,8 @@ fn shell(folder: &Folder, host: &Host, line: &str) -> anyhow::Result<Output> {
 
 #[test]
 fn large_and_endless_inputs_are_refused() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("exact", 1, &[EXACT])?;
     File::create(folder.0.path().join("large"))?.set_len(2 << 30)?;
@@ -55,7 +56,8 @@ fn large_and_endless_inputs_are_refused() -> anyhow::Result<()> {
 
 #[test]
 fn a_file_just_below_the_limit_is_read_to_its_end() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     // Only the last line names the host.
     let comments = format!("{:1023}\n", "#").repeat((16 << 10) - 1);
@@ -68,7 +70,8 @@ fn a_file_just_below_the_limit_is_read_to_its_end() -> anyhow::Result<()> {
 
 #[test]
 fn records_are_replayed_line_by_line_after_all_were_checked() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?);
+    let folder = Folder::new()?;
+    let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("orders", 1, &[FOREVER])?;
     let sent = Vec::from_iter((0..1_000).map(|number| format!("{number:100}")));

@@ -168,7 +168,8 @@ fn shows_masks(page: &str, section: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_host_gives_new_topics_the_modules_of_its_patterns() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?.arguments(&PAGE).arguments(&["--auto-create-topics"]));
+    let folder = Folder::new()?;
+    let home = Home::new()?.arguments(&PAGE).arguments(&["--auto-create-topics"]);
     let place = Place {
         folder: &folder,
         option: format!("--data {}", home.data().display()),

@@ -17,7 +17,8 @@ const VALID: &str = r#"{"a \" b\\": 1, "to tal": 19.99}"#;
 
 #[test]
 fn a_schema_file_and_one_command_protect_a_topic() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?.arguments(&PAGE));
+    let folder = Folder::new()?;
+    let home = Home::new()?.arguments(&PAGE);
     let host = home.start()?;
     host.create_topic("orders", 10, &[FOREVER])?;
     let client = Client::connect(host.address())?;
@@ -65,7 +66,8 @@ fn a_schema_file_and_one_command_protect_a_topic() -> anyhow::Result<()> {
 
 #[test]
 fn it_passes_the_scenarios_of_its_template() -> anyhow::Result<()> {
-    let (folder, template) = (Folder::new()?, workspace().join("guest/templates/json-schema"));
+    let folder = Folder::new()?;
+    let template = workspace().join("guest/templates/json-schema");
     let scenarios =
         fs::read_to_string(template.join("scenarios.toml"))?.replace("MODULE_NAME", "json-schema");
     fs::write(folder.0.path().join("scenarios.toml"), scenarios)?;

@@ -91,8 +91,8 @@ fn works(language: &str, compiler: &str, file: &str) -> anyhow::Result<()> {
 
 /// Checks the other verdicts, keys and failures.
 fn has_all_verdicts(language: &str, file: &str) -> anyhow::Result<()> {
-    let (project, rules) =
-        (Project::created("suffix", &["--language", language])?, workspace().join("tests/modules/rules"));
+    let project = Project::created("suffix", &["--language", language])?;
+    let rules = workspace().join("tests/modules/rules");
     let extension = file.rsplit('.').next().context("no extension")?;
     fs::copy(rules.join("rule").with_extension(extension), project.dir.join(file))?;
     fs::copy(rules.join("scenarios.toml"), project.dir.join("scenarios.toml"))?;
@@ -108,7 +108,8 @@ fn is_deployed_under_load(project: &Project, host: &Host) -> anyhow::Result<()> 
     host.create_topic("orders", 1, &[FOREVER])?;
     let is_done = AtomicBool::new(false);
     let produce = || {
-        let (client, mut sent) = (Client::connect(host.address())?, Vec::new());
+        let client = Client::connect(host.address())?;
+        let mut sent = Vec::new();
         let mut further = 0..20;
         while !is_done.load(Relaxed) || further.next().is_some() {
             let value = format!(r#"{{"id":"{}"}}"#, sent.len());
@@ -127,7 +128,8 @@ fn is_deployed_under_load(project: &Project, host: &Host) -> anyhow::Result<()> 
         (deployed, producer.join())
     });
     deployed?.success()?;
-    let (client, sent) = (Client::connect(host.address())?, sent.ok().context("the producer panicked")??);
+    let client = Client::connect(host.address())?;
+    let sent = sent.ok().context("the producer panicked")??;
     let refused = write(&client, "orders", &[r#"{"id":"a"}"#, "{}", r#"{"id":""}"#, "text"])?;
     let named: Vec<i32> = refused
         .record_errors

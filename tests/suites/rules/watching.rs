@@ -12,7 +12,8 @@ pub(crate) const TOPICS: [&str; 3] = ["viewed", "viewed-too", "observed"];
 
 #[test]
 fn a_host_watches_and_enforces() -> anyhow::Result<()> {
-    let (folder, home) = (Folder::new()?, Home::new()?.arguments(&PAGE));
+    let folder = Folder::new()?;
+    let home = Home::new()?.arguments(&PAGE);
     let host = home.start()?;
     TOPICS.iter().try_for_each(|topic| host.create_topic(topic, 1, &[REWRITE, FOREVER]))?;
     let module = |line: &str| folder.at(&host, &Vec::from_iter(line.split(' ')));
@@ -66,7 +67,9 @@ pub(crate) fn watch_and_enforce(
             ensure!(stored(client, topic, value)? == value);
         }
     }
-    let (status, metrics, page) = (module("status")?.success()?, get("/metrics")?, get("/status.json")?);
+    let status = module("status")?.success()?;
+    let metrics = get("/metrics")?;
+    let page = get("/status.json")?;
     for (topic, verdict) in [
         ("viewed", "change"),
         ("viewed", "drop"),

@@ -41,7 +41,8 @@ impl Page {
         &self,
         mut replace: impl FnMut(&str) -> anyhow::Result<bool>,
     ) -> anyhow::Result<String> {
-        let (steps, mut all) = (steps(&self.0)?, String::new());
+        let steps = steps(&self.0)?;
+        let mut all = String::new();
         ensure!(!steps.is_empty(), "no commands in {}", self.0);
         for step in steps {
             if !replace(&step.command)? {
@@ -56,7 +57,8 @@ impl Page {
 
 /// Returns a shell that finds the program and the tools.
 pub(crate) fn shell(line: &str) -> anyhow::Result<Command> {
-    let (own, tools) = (programs::verbatim()?, workspace().join("target/tools/bin"));
+    let own = programs::verbatim()?;
+    let tools = workspace().join("target/tools/bin");
     let own = own.parent().context("no folder")?;
     let mut shell = Command::new("sh");
     shell

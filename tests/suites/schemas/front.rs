@@ -34,7 +34,8 @@ impl Front {
 
     /// Writes the file for `--registry-config`, and returns its path.
     pub(super) fn properties(&self, password: &str) -> anyhow::Result<String> {
-        let (url, folder) = (&self.url, self.folder.path().display());
+        let url = &self.url;
+        let folder = self.folder.path().display();
         let text = format!(
             "schema.registry.url={url}\nbasic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=ann:{password}\n\
              schema.registry.ssl.truststore.location={folder}/ca.pem\n"

@@ -54,7 +54,8 @@ fn clients_that_never_authenticate_affect_no_others() -> anyhow::Result<()> {
     let Some(secured) = SecuredHost::start_in(home)? else { return Ok(()) };
     let log_in =
         || secured.connect("SASL_SSL", secured.properties("SASL_SSL", "SCRAM-SHA-256", ADMIN, PASSWORD));
-    let (client, runtime) = (log_in()?, Runtime::new()?);
+    let client = log_in()?;
+    let runtime = Runtime::new()?;
     client.create_topic("orders", 1, &[])?;
     writes_and_reads(&client)?;
     let before = secured.host.status_kib("VmRSS")?;
@@ -94,7 +95,8 @@ fn clients_that_do_not_authenticate_are_disconnected() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--listener-config", &file, "--handshake-ms-max", "1000"]);
     let host = home.start()?;
     let exchange = |bytes: &[u8]| {
-        let (mut stream, mut response) = (TcpStream::connect(host.address())?, Vec::new());
+        let mut stream = TcpStream::connect(host.address())?;
+        let mut response = Vec::new();
         stream.write_all(bytes)?;
         // The host may reset the connection.
         let _ = stream.read_to_end(&mut response);

@@ -84,7 +84,8 @@ fn a_configuration_that_does_not_fit_is_found() -> anyhow::Result<()> {
     let home = Home::new()?;
     copy(&workspace().join("tests/kept/b022b56/data"), &home.data())?;
     let taken = TcpListener::bind("127.0.0.1:0")?;
-    let (taken, free) = (taken.local_addr()?.to_string(), home.address().to_string());
+    let taken = taken.local_addr()?.to_string();
+    let free = home.address().to_string();
     for (arguments, code, expected) in [
         (&[][..], 1, "topic masked would refuse writes"),
         (&["--module", "redact=bundled:exact-mirroring"], 1, "does not support its key redact.mask.json"),
@@ -109,7 +110,8 @@ fn the_folder_of_a_running_host_is_checked_while_it_writes() -> anyhow::Result<(
     let home = Home::new()?.arguments(&["--retention-check-interval-ms", "50"]);
     let host = home.start()?;
     host.create_topic("busy", 1, &["segment.bytes=1048576", "retention.bytes=4000000"])?;
-    let (client, records) = (Client::connect(host.address())?, batch(0, 0, &[&"v".repeat(10_000)])?);
+    let client = Client::connect(host.address())?;
+    let records = batch(0, 0, &[&"v".repeat(10_000)])?;
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let checking = scope.spawn(|| {

@@ -48,8 +48,10 @@ fn is_migrated(version: &str) -> anyhow::Result<()> {
         "offsets.topic.num.partitions=1",
         "group.initial.rebalance.delay.ms=0",
     ];
-    let (client, topic) = (old.start(&groups)?, format!("without-id-{}", version.replace('.', "-")));
-    let (source, target) = (old.bootstrap(), new.bootstrap());
+    let client = old.start(&groups)?;
+    let topic = format!("without-id-{}", version.replace('.', "-"));
+    let source = old.bootstrap();
+    let target = new.bootstrap();
     let migrate = |options: &[&str]| {
         let mut command = Command::new(programs::verbatim()?);
         command
@@ -64,7 +66,8 @@ fn is_migrated(version: &str) -> anyhow::Result<()> {
     migrate(&["--yes", "--quiet-ms", "1000"])?.end(0)?;
     migrate(&["--abort"])?.end(1)?.says(&["cannot be undone"])?;
     let read = |broker| kcat.succeed(&["-C", "-e", "-b", broker, "-t", &topic, "-f", "%o %T %s\n"]);
-    let (written, copied) = (read(&source)?, read(&target)?);
+    let written = read(&source)?;
+    let copied = read(&target)?;
     ensure!(written.lines().count() == 20 && copied == written, "{written}has become\n{copied}");
     if version == "2.8.2" {
         kcat.output(&["-P", "-b", &target, "-t", &topic], b"new\n")?.success()?;

@@ -70,12 +70,15 @@ impl Scene {
         let runtime = Runtime::new()?;
         let server = runtime.block_on(Server::bind("127.0.0.1:0", Config::default()))?;
         let address = server.local_addr()?.to_string();
-        let (from, to) = (Home::new()?.arguments(&["--advertise", &address]), Home::new()?);
-        let (host, target) = (from.start()?, to.start()?);
+        let from = Home::new()?.arguments(&["--advertise", &address]);
+        let to = Home::new()?;
+        let host = from.start()?;
+        let target = to.start()?;
         let manners = Mutex::new(Manners { versions, ..Manners::default() });
         let disguise = Arc::new(Disguise { host: host.address(), manners });
         runtime.spawn(server.run(Arc::new(Shared(Arc::clone(&disguise))), std::future::pending()));
-        let (source, copy) = (Client::connect(host.address())?, Client::connect(target.address())?);
+        let source = Client::connect(host.address())?;
+        let copy = Client::connect(target.address())?;
         Ok(Self { address, source, copy, target, disguise, _runtime: runtime, _hosts: (host, [from, to]) })
     }
 
@@ -136,7 +139,8 @@ impl Disguise {
             Request::Metadata(body) => {
                 let mut response = host.send(version, &body).await?;
                 for topic in response.topics.iter_mut().filter(|_| self.manners().knows_no_topics) {
-                    (topic.error_code, topic.partitions) = (3, Vec::new());
+                    topic.error_code = 3;
+                    topic.partitions = Vec::new();
                 }
                 response.into()
             }
@@ -226,12 +230,14 @@ impl Manners {
         for (asked, data) in asked.zip(response.responses.iter_mut().flat_map(|topic| &mut topic.partitions))
         {
             if self.knows_no_topics {
-                (data.error_code, data.records) = (3, None);
+                data.error_code = 3;
+                data.records = None;
             } else if asked.fetch_offset < self.remote.0 && request.max_wait_ms < self.remote.1 {
                 data.records = None;
             } else if self.failures > 0 && data.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.failures = self.failures.saturating_sub(1);
-                (data.error_code, data.records) = (-1, None);
+                data.error_code = -1;
+                data.records = None;
             }
         }
         response.into()

@@ -22,7 +22,9 @@ fn terms_of_redpanda_without_records_or_without_a_leader_are_no_epochs_of_the_co
         let scene = Scene::new(versions(7))?;
         scene.manners().terms = terms.iter().copied().collect();
         let first_to = |end| terms.iter().find(|term| term.1 == end).map_or(-1, |term| term.0);
-        let (first, second, epoch) = (first_to(2), first_to(4), terms.last().map_or(-1, |term| term.0));
+        let first = first_to(2);
+        let second = first_to(4);
+        let epoch = terms.last().map_or(-1, |term| term.0);
         let batches = [(0, first, TWO), (2, second, TWO)];
         let entries = Vec::from_iter((epoch > second).then_some((epoch, 4)));
         scene.source.create_topic("t", 1, EXACT)?;

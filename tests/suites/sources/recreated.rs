@@ -143,7 +143,8 @@ fn a_shorter_new_topic_also_has_the_former_state_of_a_truncation() -> anyhow::Re
 
 #[test]
 fn an_empty_partition_waits_while_another_one_looks_like_an_unclean_election() -> anyhow::Result<()> {
-    let ((scene, mirror), other) = (mirrored(NO_IDS)?, ("t", 1));
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    let other = ("t", 1);
     mirror.stop();
     delete_topic(&scene.source, "t")?;
     scene.source.create_topic("t", 2, &[EXACT, KEPT].concat())?;
@@ -250,7 +251,8 @@ fn deleted_records_do_not_stop_a_copy_but_records_below_an_empty_copy_do() -> an
 /// The new topic has records only in the partition that was written last, at the offset where its emptied copy ends.
 #[test]
 fn a_partition_without_batches_relies_on_another_one() -> anyhow::Result<()> {
-    let ((scene, mirror), other) = (mirrored(NO_IDS)?, ("t", 1));
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    let other = ("t", 1);
     produce(&scene.source, other, 1)?;
     mirror.until_end(other, 3)?;
     delete_records(&scene.source, "t", 1, 3)?;

@@ -37,7 +37,8 @@ fn through_an_upgrade(version: &str, protocol: &str) -> anyhow::Result<()> {
     let Some(mut kafka) = OldKafka::new(version)? else { return Ok(()) };
     let protocol = format!("inter.broker.protocol.version={protocol}");
     let client = kafka.start(&[&protocol, "log.message.format.version=0.10.2"])?;
-    let (source, home) = (kafka.bootstrap(), Home::new()?);
+    let source = kafka.bootstrap();
+    let home = Home::new()?;
     let host = home.start()?;
     let format_0 = [("message.format.version", "0.9.0")];
     for (topic, settings) in [
@@ -142,7 +143,8 @@ fn tiered_storage_of_kafka_3_6_is_mirrored_and_verified() -> anyhow::Result<()> 
     let first = segments::folder(&kafka.data(), "tiered", 0)?.join(format!("{:020}.log", 0));
     wait_for("end of local retention", PATIENCE * 3, || Ok((!first.exists()).then_some(())))
         .with_context(|| kafka.log())?;
-    let (source, home) = (kafka.bootstrap(), Home::new()?);
+    let source = kafka.bootstrap();
+    let home = Home::new()?;
     let host = home.start()?;
     for command in
         ["mirror --topics tiered --dry-run", "mirror --topics tiered --once", "verify --topics tiered"]

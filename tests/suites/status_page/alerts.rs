@@ -30,7 +30,8 @@ fn each_alert_has_a_test_with_its_real_cause() -> anyhow::Result<()> {
 
 #[test]
 fn faults_of_a_host_a_mirror_and_a_gateway_raise_alerts() -> anyhow::Result<()> {
-    let [of_source, of_mirror] = [free_address()?, free_address()?];
+    let of_source = free_address()?;
+    let of_mirror = free_address()?;
     let source_home = Home::new()?.arguments(&["--metrics-listen", &of_source.to_string()]);
     let target_home = Home::new()?;
     let source = source_home.start()?;

@@ -30,8 +30,10 @@ fn alert_rules_pass_their_tests() -> anyhow::Result<()> {
 fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
     let addresses = [free_address()?, free_address()?];
     let [of_host, of_mirror] = addresses.map(|address| address.to_string());
-    let (source_home, home) = (Home::new()?, Home::new()?.arguments(&["--metrics-listen", &of_host]));
-    let (source, host) = (source_home.start()?, home.start()?);
+    let source_home = Home::new()?;
+    let home = Home::new()?.arguments(&["--metrics-listen", &of_host]);
+    let source = source_home.start()?;
+    let host = home.start()?;
     fill(&source, 1)?;
     let mut mirror = Command::new(programs::verbatim()?);
     mirror.args(["mirror", "--source", &source.bootstrap(), "--target", &host.bootstrap()]);

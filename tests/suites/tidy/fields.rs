@@ -7,10 +7,14 @@ use std::collections::BTreeSet;
 
 #[test]
 fn the_gateway_names_only_fields_that_exist() -> anyhow::Result<()> {
-    let (declaration, literal) = (Regex::new(r#"field\(\s*"(\w+)""#)?, Regex::new(r#""(\w+)""#)?);
-    let (mut known, mut named, mut stray) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let declaration = Regex::new(r#"field\(\s*"(\w+)""#)?;
+    let literal = Regex::new(r#""(\w+)""#)?;
+    let mut known = BTreeSet::new();
+    let mut named = BTreeSet::new();
+    let mut stray = Vec::new();
     for_each_file(&["rs"], |path, text| {
-        let (path, code) = (path.to_string_lossy(), text.split("#[cfg(test)]").next().unwrap_or_default());
+        let path = path.to_string_lossy();
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
         let found = |pattern: &Regex| {
             Vec::from_iter(pattern.captures_iter(code).map(|one| one.extract::<1>().1.concat()))
         };

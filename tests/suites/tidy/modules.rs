@@ -25,7 +25,8 @@ type Uses = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn modules_do_not_depend_on_each_other_in_cycles() -> anyhow::Result<()> {
-    let (mentions, mut folders) = (mentions()?, BTreeMap::<String, Uses>::new());
+    let mentions = mentions()?;
+    let mut folders = BTreeMap::<String, Uses>::new();
     ensure!(mentions.len() > 500, "only {} modules were found", mentions.len());
     for (module, paths) in &mentions {
         for used in paths.iter().filter_map(|path| defining(&mentions, module, path)) {
@@ -45,7 +46,8 @@ fn modules_do_not_depend_on_each_other_in_cycles() -> anyhow::Result<()> {
 /// Reads the source files of all crates, without their tests.
 fn mentions() -> anyhow::Result<Mentions> {
     let paths = Regex::new(r"(?m)^\s*(?:pub\S* )?use ([^;]+);|[^\w$]((?:crate|super)(?:::\w+)+)")?;
-    let (comments, tests) = (Regex::new(r"(?m)^\s*//.*")?, Regex::new(r"(?m)^(pub\S* )?mod tests \{")?);
+    let comments = Regex::new(r"(?m)^\s*//.*")?;
+    let tests = Regex::new(r"(?m)^(pub\S* )?mod tests \{")?;
     let mut all = Mentions::new();
     super::for_each_file(&["rs"], |path, text| {
         let path = path.strip_prefix(verbatim_tests::workspace())?.with_extension("").display().to_string();
@@ -63,7 +65,9 @@ fn mentions() -> anyhow::Result<Mentions> {
 
 /// Returns the paths of an import such as `a::{b, c::{d as e}}`.
 fn expand(tree: &str) -> Vec<Vec<String>> {
-    let (mut paths, mut path, mut depths) = (Vec::new(), Vec::new(), vec![0]);
+    let mut paths = Vec::new();
+    let mut path = Vec::new();
+    let mut depths = vec![0];
     for part in tree.split_inclusive(['{', ',', '}']) {
         let names = part.trim_end_matches(['{', ',', '}']).split(" as ").next().unwrap_or_default();
         path.extend(

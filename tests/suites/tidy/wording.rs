@@ -39,7 +39,8 @@ fn only_the_summaries_of_functions_count() {
 /// states a fact.
 fn summaries(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
-    let (mut summary, mut is_test) = (None, false);
+    let mut summary = None;
+    let mut is_test = false;
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if let Some(words) = line.strip_prefix("///") {
             summary.get_or_insert((number, words.trim()));
@@ -47,7 +48,8 @@ fn summaries(text: &str) -> Vec<(usize, &str)> {
             is_test |= line.ends_with("test]") || line.starts_with("#[tokio::test");
         } else {
             found.extend(summary.filter(|_| !is_test && super::is_function(line)));
-            (summary, is_test) = (None, false);
+            summary = None;
+            is_test = false;
         }
     }
     found

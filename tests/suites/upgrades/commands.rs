@@ -77,7 +77,8 @@ fn a_web_server_at_the_default_address_prevents_no_deletion() -> anyhow::Result<
 
 #[test]
 fn a_host_that_waits_for_its_cluster_names_the_command_that_fails_instead() -> anyhow::Result<()> {
-    let (desk, stopped) = (Desk::new()?, free_address()?);
+    let desk = Desk::new()?;
+    let stopped = free_address()?;
     let data = desk.0.path().join("data");
     let serve = format!("serve --data {} --listen 127.0.0.1:0 --node-id 9 --join {stopped}", data.display());
     desk.expect(&format!("{serve} --dry-run"), 1, &["cannot ask broker"])?;
@@ -86,14 +87,17 @@ fn a_host_that_waits_for_its_cluster_names_the_command_that_fails_instead() -> a
 
 #[test]
 fn a_restored_backup_is_verified_but_a_second_listener_is_not() -> anyhow::Result<()> {
-    let (desk, second) = (Desk::new()?, free_address()?);
-    let (home, backup) = (Home::new()?.arguments(&["--listen", &format!("SECOND://{second}")]), Home::new()?);
+    let desk = Desk::new()?;
+    let second = free_address()?;
+    let home = Home::new()?.arguments(&["--listen", &format!("SECOND://{second}")]);
+    let backup = Home::new()?;
     let host = home.start()?;
     host.create_topic("orders", 1, &[])?;
     super::mirrors::produce(&host, "orders")?;
     host.stop()?;
     run(Command::new("cp").arg("-aT").arg(home.data()).arg(backup.data()), b"")?.success()?;
-    let (host, restored) = (home.start()?, backup.start()?);
+    let host = home.start()?;
+    let restored = backup.start()?;
     let verify = |target| format!("verify --topics orders --source {} --target {target}", host.address());
     desk.expect(&verify(restored.address()), 0, &["1 identical", "seems to be a restored backup"])?;
     desk.expect(&verify(second), 2, &["are the same cluster"])?;

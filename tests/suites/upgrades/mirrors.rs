@@ -30,7 +30,8 @@ struct Pair {
 impl Pair {
     fn start(of_source: &[&str], of_target: &[&str]) -> anyhow::Result<Self> {
         let homes = [Home::new()?.arguments(of_source), Home::new()?.arguments(of_target)];
-        let (source, target) = (homes[0].start()?, homes[1].start()?);
+        let source = homes[0].start()?;
+        let target = homes[1].start()?;
         source.create_topic("orders", 1, &["retention.ms=-1"])?;
         produce(&source, "orders")?;
         wait_for("start", PATIENCE, || Ok(target.log().find("serves on")))?;
@@ -86,7 +87,8 @@ fn topics_with_underscores_and_lookalikes_are_named_with_the_option_that_decides
 
 #[test]
 fn a_stopped_topic_announces_its_copy_and_a_promoted_one_has_both_names() -> anyhow::Result<()> {
-    let (pair, metrics) = (Pair::start(&[], &[])?, free_address()?);
+    let pair = Pair::start(&[], &[])?;
+    let metrics = free_address()?;
     pair.target.create_topic("orders", 1, &[])?;
     let announced = "a running mirror creates the copy";
     pair.expect("mirror --dry-run --topics orders", 1, &[announced])?;
@@ -168,7 +170,8 @@ fn copies_in_a_cluster_keep_their_protection_and_need_their_replicas() -> anyhow
 fn a_retention_of_brokers_counts_as_set(kafka: &Kafka) -> anyhow::Result<()> {
     let broker = kafka.listener(1, "PLAINTEXT")?;
     Client::connect(broker)?.create_topic("plain", 1, &[])?;
-    let (runtime, cluster) = (Runtime::new()?, Cluster::new(ClusterConfig::new([broker])));
+    let runtime = Runtime::new()?;
+    let cluster = Cluster::new(ClusterConfig::new([broker]));
     let configs =
         wait_for("configs", PATIENCE, || Ok(runtime.block_on(cluster.topic_configs("plain")).ok()))?;
     let set: Vec<&String> =
@@ -180,8 +183,8 @@ fn a_retention_of_brokers_counts_as_set(kafka: &Kafka) -> anyhow::Result<()> {
 fn min_insync_replicas_only_rises(pair: &Pair) -> anyhow::Result<()> {
     const KEY: &str = "min.insync.replicas";
     let set = |host: &Host, value| alter(&Client::connect(host.address())?, "orders", (KEY, value), false);
-    let (once, kept) =
-        ("mirror --once --topics orders", "1 at the source, 2 at the target: a mirror never lowers");
+    let once = "mirror --once --topics orders";
+    let kept = "1 at the source, 2 at the target: a mirror never lowers";
     pair.expect(once, 0, &[])?;
     set(&pair.target, Some("2"))?;
     for command in ["mirror --dry-run --topics orders", once, "verify --topics orders"] {

@@ -82,7 +82,8 @@ impl Site {
 
 #[test]
 fn the_general_property_requires_client_certificates_beside_sasl() -> anyhow::Result<()> {
-    let (site, none) = (Site::new("SASL_SSL")?, "listener.name.sasl_ssl.ssl.client.auth=none");
+    let site = Site::new("SASL_SSL")?;
+    let none = "listener.name.sasl_ssl.ssl.client.auth=none";
     for (own, said, code) in [
         ("", none, 1),
         ("listener.name.sasl_ssl.ssl.client.auth=required", "!client certificate", 1),
@@ -111,9 +112,10 @@ fn lists_of_versions_and_suites_apply_unless_they_allow_nothing() -> anyhow::Res
 
 #[test]
 fn a_file_never_widens_what_the_option_for_the_authorizer_allows() -> anyhow::Result<()> {
-    let (site, class) =
-        (Site::new("SASL_PLAINTEXT")?, "authorizer.class.name=kafka.security.authorizer.AclAuthorizer");
-    let (users, everyone) = ("super.users=User:ann", "allow.everyone.if.no.acl.found=true");
+    let site = Site::new("SASL_PLAINTEXT")?;
+    let class = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";
+    let users = "super.users=User:ann";
+    let everyone = "allow.everyone.if.no.acl.found=true";
     for (property, options, said, code) in [
         (users, "--authorizer", "pass --super-users 'User:ann'", 1),
         (everyone, "--authorizer", "pass --allow-everyone-if-no-acl-found", 1),
@@ -197,7 +199,8 @@ fn permissions_and_denials_match_both_spellings_of_a_certificates_name() -> anyh
     let Some(site) = Site::with_openssl(&[OLD_CERTIFICATE, "pkey -in client.pem -out old.key"])? else {
         return Ok(());
     };
-    let (text, digits) = ("CN=a_b", "CN=#1403615f62");
+    let text = "CN=a_b";
+    let digits = "CN=#1403615f62";
     let asking = "ssl.truststore.location=@old.crt\nssl.client.auth=required";
     let client = ["ssl.certificate.location=@old.crt\nssl.key.location=@old.key"];
     for (rules, user, code) in [
@@ -212,9 +215,13 @@ fn permissions_and_denials_match_both_spellings_of_a_certificates_name() -> anyh
     for (allowed, denied) in [(text, digits), (digits, text)] {
         let (host, _home) =
             site.serve(&[STORES, asking], "--authorizer --super-users User:ANONYMOUS", &[])?;
-        let (runtime, cluster) = (Runtime::new()?, Cluster::new(ClusterConfig::new([host.address()])));
+        let runtime = Runtime::new()?;
+        let cluster = Cluster::new(ClusterConfig::new([host.address()]));
         for (user, allows) in [(allowed, true), (denied, false)] {
-            let (name, principal, host, all) = ("a".to_owned(), format!("User:{user}"), "*".to_owned(), 2);
+            let name = "a".to_owned();
+            let principal = format!("User:{user}");
+            let host = "*".to_owned();
+            let all = 2;
             let acl =
                 Acl { resource: Acl::TOPIC, name, is_prefix: false, principal, host, operation: all, allows };
             runtime.block_on(cluster.create_acls(&[acl]))?;

@@ -75,7 +75,8 @@ impl Pair {
     /// Computes the digests of one side.
     pub(super) fn alone(&self, side: &str, arguments: &[&str]) -> anyhow::Result<(i32, Value)> {
         let host = if side == "source" { &self.source } else { &self.target };
-        let (flag, bootstrap) = (format!("--{side}"), host.bootstrap());
+        let flag = format!("--{side}");
+        let bootstrap = host.bootstrap();
         let fixed = ["verify", "--digest-only", &flag, &bootstrap, "--output", "json"];
         report(&host.verbatim(&[&fixed[..], arguments].concat(), b"")?)
     }

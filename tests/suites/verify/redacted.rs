@@ -17,7 +17,8 @@ fn redacted() -> anyhow::Result<Vec<Vec<u8>>> {
     let at = log.len().checked_sub(2).context("too few batches")?;
     let tail = log.split_off(at);
     let header = |index: usize| tail.get(index).and_then(|batch| Header::read(batch)).context("no header");
-    let (emptied, masked) = (header(0)?, header(1)?);
+    let emptied = header(0)?;
+    let masked = header(1)?;
     let built = |header: &Header, records: &[u8]| -> anyhow::Result<Vec<u8>> {
         assemble(header, records).map_err(|error| anyhow::anyhow!("{error}"))
     };

@@ -37,7 +37,8 @@ fn spark_copies_each_record_once() -> anyhow::Result<()> {
 /// Moves a job in waves. Its groups, transactional ids and internal topics begin with its name.
 fn run(site: &Site, name: &'static str, program: impl Fn() -> anyhow::Result<Command>) -> anyhow::Result<()> {
     let secured = Secured::prepare(site, &["in", "other", "out"], 1, &[name])?;
-    let (folder, fed) = (TempDir::new()?, AtomicUsize::new(0));
+    let folder = TempDir::new()?;
+    let fed = AtomicUsize::new(0);
     let feed = || {
         let line = format!("{}\n", fed.fetch_add(1, Ordering::SeqCst));
         for topic in ["in", "other"] {

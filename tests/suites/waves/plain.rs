@@ -49,7 +49,8 @@ fn each_name_has_one_owner() -> anyhow::Result<()> {
 
 impl Test {
     fn run(&self) -> anyhow::Result<()> {
-        let (folder, Plain { gateway, clusters: [old, new], .. }) = (TempDir::new()?, &self.site);
+        let folder = TempDir::new()?;
+        let Plain { gateway, clusters: [old, new], .. } = &self.site;
         let mut pipeline = Pipeline::start(old, &gateway.bootstrap(), &[], folder.path())?;
         for topic in ["notes", "letters", "reports", "refunds"] {
             bench::client(old)?.create_topic(topic, 1, &[])?;
@@ -216,7 +217,8 @@ impl Test {
 
     /// Returns a time just before the third one.
     fn write_transactions(&self, topic: &str) -> anyhow::Result<i64> {
-        let (address, mut time) = (self.site.clusters[0].bootstrap(), 0);
+        let address = self.site.clusters[0].bootstrap();
+        let mut time = 0;
         for count in 1..=3 {
             time = verbatim_protocol::clock::now_ms() + 1;
             self.kcat

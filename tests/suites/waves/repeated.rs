@@ -12,8 +12,8 @@ fn only_a_repeated_wave_says_that_it_had_moved() -> anyhow::Result<()> {
     let (Some(_), Some(site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
         return Ok(());
     };
-    let (gateway, [old, new]) =
-        (site.gateway.bootstrap(), site.clusters.each_ref().map(|one| one.bootstrap()));
+    let gateway = site.gateway.bootstrap();
+    let [old, new] = site.clusters.each_ref().map(|one| one.bootstrap());
     for (writer, topic) in [("shop", "orders"), ("clerk", "notes")] {
         run_shell(&format!("echo record | kcat -P -b {gateway} -X client.id={writer} -t {topic}"))?
             .success()?;

@@ -21,8 +21,8 @@ fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
             Pipeline::start(&site.clusters.old.kafka, &site.bootstrap, &site.variables, &folder)?;
         pipeline.wait_for_progress()?;
         the_plan_has_four_waves(site)?;
-        let (mut random, mut waves) =
-            (Random::announced("waves"), vec!["lake", "count mail", "check risk", "shop"]);
+        let mut random = Random::announced("waves");
+        let mut waves = vec!["lake", "count mail", "check risk", "shop"];
         let [first, second, third, last] = [(); 4].map(|()| waves.remove(random.index(waves.len())));
         let named = |wave: &str| format!("--wave {}", wave.replace(' ', ","));
         move_wave(site, &mut pipeline, &named(first), first)?;
@@ -47,7 +47,8 @@ fn a_pipeline_moves_in_waves_and_has_the_same_results() -> anyhow::Result<()> {
 }
 
 fn start_mirror(site: &Site) -> anyhow::Result<Mirror> {
-    let (old, options) = (&site.clusters.old, format!("{SELECTION} --exclude .*-repartition"));
+    let old = &site.clusters.old;
+    let options = format!("{SELECTION} --exclude .*-repartition");
     let mut command = site.clusters.new.mirror(User::Admin, old.bootstrap(), &options)?;
     command.arg("--source-command-config").arg(old.properties(User::Admin));
     Mirror::start(command)
@@ -60,8 +61,8 @@ fn migrate(site: &Site, options: &str) -> anyhow::Result<Migrating> {
 }
 
 fn the_plan_has_four_waves(site: &Site) -> anyhow::Result<()> {
-    let (expected, mut last) =
-        (json!([["lake"], ["count", "mail"], ["check", "risk"], ["shop"]]), Value::Null);
+    let expected = json!([["lake"], ["count", "mail"], ["check", "risk"], ["shop"]]);
+    let mut last = Value::Null;
     // The gateways store what they see with a delay.
     let planned = wait_for("plan", PATIENCE, || {
         last = migrate(site, "--wave 1 --dry-run")?.end_with_any(&[0, 1])?.last("migration-plan")?.clone();
@@ -85,7 +86,8 @@ fn move_wave(
 ) -> anyhow::Result<()> {
     let ended =
         migrate(site, &format!("{options} --yes"))?.end(0).with_context(|| format!("with `{options}`"))?;
-    let (plan, report) = (ended.last("migration-plan")?, ended.last("migration")?);
+    let plan = ended.last("migration-plan")?;
+    let report = ended.last("migration")?;
     ensure!(super::each(report, "/wave/applications").eq(applications.split(' ')), "{ended}");
     site.count_switch(&ended)?;
     announce(&format!(

@@ -18,9 +18,10 @@ use super::mirror::Mirror;
 fn a_pipeline_outlasts_the_upgrade() -> anyhow::Result<()> {
     let Some(release) = tools::find("verbatim-4e9217dd")? else { return Ok(()) };
     let Some(mut site) = Plain::start_with(1, [Duration::ZERO; 2], &[])? else { return Ok(()) };
-    let ([source, target], today) =
-        (site.clusters.each_ref().map(|one| one.bootstrap()), programs::verbatim()?);
-    let (front, folder) = (site.gateway.address(), TempDir::new()?);
+    let [source, target] = site.clusters.each_ref().map(|one| one.bootstrap());
+    let today = programs::verbatim()?;
+    let front = site.gateway.address();
+    let folder = TempDir::new()?;
     let gateway = |program: &Path, address| {
         Gateway::start_command(command(
             program,

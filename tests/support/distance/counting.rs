@@ -60,7 +60,8 @@ impl Counter {
         });
         while let Some([next, rest @ ..]) = bytes.get(self.ahead..) {
             self.head.push(*next);
-            (bytes, self.ahead) = (rest, 0);
+            bytes = rest;
+            self.ahead = 0;
             if let [a, b, c, d, high, low] = *self.head {
                 self.counts.add(caller.clone(), i16::from_be_bytes([high, low]));
                 self.ahead = (u32::from_be_bytes([a, b, c, d]) as usize).saturating_sub(size_of::<i16>());

@@ -20,7 +20,8 @@ impl Data {
     /// # Errors
     /// Fails if a file cannot be read.
     pub fn read(folder: &Path) -> anyhow::Result<Self> {
-        let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
+        let mut files = Vec::new();
+        let mut folders = vec![folder.to_owned()];
         while let Some(next) = folders.pop() {
             for entry in fs::read_dir(next)? {
                 let path = entry?.path();

@@ -68,8 +68,8 @@ impl Drop for Operator {
 /// Compiles the program with all of javac's checks, and returns its class path.
 fn compile() -> anyhow::Result<String> {
     tools::find("kafka-server")?.context("Kafka is not installed")?;
-    let (classes, libraries) =
-        (programs::profile_folder()?.join("operator"), workspace().join("target/tools/kafka/libs/*"));
+    let classes = programs::profile_folder()?.join("operator");
+    let libraries = workspace().join("target/tools/kafka/libs/*");
     let mut javac = Command::new("javac");
     // The libraries have faults of their own in their paths and annotations.
     javac

@@ -156,7 +156,8 @@ impl<'a> Log<'a> {
     /// Checks that there is an epoch with data for each round, followed by one without data. Topics with deleted data
     /// are excluded.
     fn has_epochs(&self) -> anyhow::Result<()> {
-        let (Files { partition, epochs, .. }, end) = (self.files, self.end());
+        let Files { partition, epochs, .. } = self.files;
+        let end = self.end();
         let last = epochs.last().context("no leader epoch")?;
         ensure!(last.start == end, "the last leader epoch has data, the log ends at {end}: {epochs:?}");
         let expected = match partition.topic {
@@ -181,7 +182,9 @@ impl<'a> Log<'a> {
     }
 
     fn has_nulls_and_headers(&self) -> anyhow::Result<()> {
-        let (mut null_key, mut null_value, mut header) = (false, false, false);
+        let mut null_key = false;
+        let mut null_value = false;
+        let mut header = false;
         for frame in frames(&self.files.log) {
             let batch = Batch::parse(frame.bytes()).map_err(|error| anyhow::anyhow!("{error}"))?;
             for record in batch.plain_records().context("the records are packed")? {

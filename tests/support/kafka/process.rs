@@ -27,7 +27,8 @@ pub(super) enum Process {
 impl Process {
     /// Begins to start a broker with a file of properties. Its log has the same name with the extension `log`.
     pub(super) fn spawn(server: &Path, properties: &Path) -> anyhow::Result<Self> {
-        let (mut command, settings) = (Command::new(server), fs::read_to_string(properties)?);
+        let mut command = Command::new(server);
+        let settings = fs::read_to_string(properties)?;
         // A setting such as `-Dname=value` is a system property of Java.
         command.envs(
             settings.lines().find(|line| line.starts_with("-D")).map(|line| ("JDK_JAVA_OPTIONS", line)),

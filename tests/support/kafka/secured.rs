@@ -50,7 +50,9 @@ impl Secured {
         let folder = tempfile::Builder::new().prefix("verbatim-secured-").tempdir()?;
         make_certificates(folder.path())?;
         fs::write(folder.path().join("aws"), aws_profiles())?;
-        let (sasl_ssl, ssl, sasl) = (free_address()?, free_address()?, free_address()?);
+        let sasl_ssl = free_address()?;
+        let ssl = free_address()?;
+        let sasl = free_address()?;
         let settings = settings(folder.path(), [sasl_ssl, ssl, sasl]);
         let settings: Vec<&str> = settings.lines().collect();
         let Some(kafka) = Kafka::start_with(1, &settings)? else { return Ok(None) };
@@ -86,7 +88,8 @@ impl Secured {
             let user = ["--alter", "--entity-type", "users", "--entity-name", USER, "--add-config", &scram];
             configs.succeed(&[&server[..], &user].concat())?;
         }
-        let (user, client) = (format!("User:{USER}"), format!("User:CN={CLIENT}"));
+        let user = format!("User:{USER}");
+        let client = format!("User:CN={CLIENT}");
         let who = ["--add", "--allow-principal", &user, "--allow-principal", &client];
         let topics = ["--operation", "Read", "--operation", "DescribeConfigs", "--topic", "*"];
         acls.succeed(&[&server[..], &who, &topics].concat())?;
@@ -100,7 +103,8 @@ impl Secured {
     /// Returns the error of Kafka's tool.
     pub fn let_read(&self, allowed: bool) -> anyhow::Result<()> {
         let Some(acls) = tools::find("kafka-acls")? else { return Ok(()) };
-        let (server, user) = (self.kafka.bootstrap(), format!("User:{USER}"));
+        let server = self.kafka.bootstrap();
+        let user = format!("User:{USER}");
         let change: &[&str] = if allowed { &["--add"] } else { &["--remove", "--force"] };
         let right = ["--allow-principal", &user, "--operation", "Read", "--topic", "*"];
         acls.succeed(&[&["--bootstrap-server", &server][..], change, &right].concat())?;
@@ -170,7 +174,8 @@ pub fn make_authority(folder: &Path) -> anyhow::Result<()> {
     authority.distinguished_name.push(DnType::CommonName, "authority");
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
     let issue = |name: &str, params: CertificateParams| -> anyhow::Result<()> {
-        let (mut params, key) = (params, KeyPair::generate()?);
+        let mut params = params;
+        let key = KeyPair::generate()?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         let certificate = params.signed_by(&key, &authority)?;

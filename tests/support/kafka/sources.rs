@@ -169,7 +169,9 @@ fn fill(kafka: &mut Kafka, maker: &mut Maker) -> anyhow::Result<()> {
 /// Reads the files of all partitions.
 fn files(kafka: &Kafka) -> anyhow::Result<Vec<Files>> {
     let of = |partition: SourcePartition| {
-        let (data, topic, index) = (kafka.data(), partition.topic, u32::try_from(partition.index)?);
+        let data = kafka.data();
+        let topic = partition.topic;
+        let index = u32::try_from(partition.index)?;
         let epochs = segments::leader_epochs(&segments::folder(&data, topic, index)?)?;
         let log = segments::log_bytes(&data, topic, index)?.into();
         Ok(Files { partition, log, epochs, start: segments::log_start(&data, topic, index)? })
@@ -178,7 +180,8 @@ fn files(kafka: &Kafka) -> anyhow::Result<Vec<Files>> {
 }
 
 fn write_round(maker: &mut Maker, round: usize) -> anyhow::Result<()> {
-    let (number, count) = (round.to_string(), (10 + 7 * round).to_string());
+    let number = round.to_string();
+    let count = (10 + 7 * round).to_string();
     for (partition, codec) in CODECS.iter().enumerate() {
         let plain = format!("compression.type={codec} enable.idempotence=false");
         maker.run(&format!("write codecs {partition} {round} 3 {count} {plain}"))?;

@@ -179,7 +179,8 @@ impl Target {
     /// # Errors
     /// Fails if kcat is missing, or if its write has any other result.
     pub fn denies_writes(&self, user: User, topic: &str) -> anyhow::Result<()> {
-        let (name, bootstrap) = (user.name(), &self.bootstrap);
+        let name = user.name();
+        let bootstrap = &self.bootstrap;
         let line = format!(
             "-P -b {bootstrap} -t {topic} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN \
              -X sasl.username={name} -X sasl.password={PASSWORD}"

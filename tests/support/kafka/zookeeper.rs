@@ -36,7 +36,8 @@ impl OldKafka {
     pub fn new(version: &str) -> anyhow::Result<Option<Self>> {
         let Some(java) = tools::find(&format!("zookeeper-java-{version}"))? else { return Ok(None) };
         let folder = tempfile::Builder::new().prefix("verbatim-zookeeper-").tempdir()?;
-        let (address, zookeeper_address) = (free_address()?, free_address()?);
+        let address = free_address()?;
+        let zookeeper_address = free_address()?;
         let mut kafka = Self { java, address, zookeeper_address, zookeeper: None, broker: None, folder };
         let properties = format!(
             "dataDir={}\nclientPortAddress={}\nclientPort={}\nadmin.enableServer=false\nforceSync=no\nmaxSessionTimeout=120000\n",
@@ -66,7 +67,8 @@ impl OldKafka {
             settings.join("\n")
         );
         super::process::count_start("new")?;
-        let (address, broker) = (self.address, self.spawn("kafka.Kafka", &properties)?);
+        let address = self.address;
+        let broker = self.spawn("kafka.Kafka", &properties)?;
         let broker = self.broker.insert(broker);
         let client = crate::wait_for("answer of the broker", PATIENCE, || {
             ensure!(broker.try_wait()?.is_none(), "the broker ended");
@@ -92,7 +94,8 @@ impl OldKafka {
     pub fn reassign(&self, topic: &str) -> anyhow::Result<()> {
         let plan =
             format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"replicas":[1,2]}}]}}"#);
-        let (class, server) = ("org.apache.zookeeper.ZooKeeperMain", self.zookeeper_address.to_string());
+        let class = "org.apache.zookeeper.ZooKeeperMain";
+        let server = self.zookeeper_address.to_string();
         self.java
             .succeed(&[class, "-server", &server, "create", "/admin/reassign_partitions", &plan])
             .map(drop)

@@ -82,7 +82,8 @@ impl Site {
             return Ok(None);
         }
         let folder = TempDir::with_prefix("verbatim-live-")?;
-        let (secured, has_tls) = (secure(folder.path())?, new.contains(&TLS));
+        let secured = secure(folder.path())?;
+        let has_tls = new.contains(&TLS);
         let start = |own: &[&str]| {
             Target::start(
                 brokers,
@@ -209,8 +210,8 @@ impl Site {
     /// Runs a test, and keeps all logs if it fails.
     pub fn run(mut self, test: impl FnOnce(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let Err(error) = test(&mut self) else { return Ok(()) };
-        let (Clusters { old, new, folder }, [first, second]) =
-            (self.clusters, self.gateways.map(|one| one.log()));
+        let Clusters { old, new, folder } = self.clusters;
+        let [first, second] = self.gateways.map(|one| one.log());
         let folder = folder.keep();
         for (name, log) in [
             ("gateway-1", &first),
@@ -241,7 +242,8 @@ fn write_logins(clusters: &Clusters, has_tls: bool) -> anyhow::Result<()> {
     let tls =
         format!("SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={}/ca.pem", folder.display());
     for user in [User::Admin, User::Limited] {
-        let (name, protocol) = (user.name(), if has_tls { tls.as_str() } else { "SASL_PLAINTEXT" });
+        let name = user.name();
+        let protocol = if has_tls { tls.as_str() } else { "SASL_PLAINTEXT" };
         let properties = format!(
             "security.protocol={protocol}\n\
              sasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN} username=\"{name}\" password=\"{NEW_PASSWORD}\";\n"

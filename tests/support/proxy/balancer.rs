@@ -60,8 +60,8 @@ async fn serve(mut client: TcpStream, backends: [Arc<Backend>; 2], slot: u16) ->
     for backend in backends {
         let Ok(mut gateway) = TcpStream::connect(port_after(backend.address, slot)).await else { continue };
         client.set_nodelay(true).and(gateway.set_nodelay(true))?;
-        let ((mut requests, mut to_client), (mut responses, mut to_gateway)) =
-            (client.split(), gateway.split());
+        let (mut requests, mut to_client) = client.split();
+        let (mut responses, mut to_gateway) = gateway.split();
         let respond = async {
             let mut piece = Vec::with_capacity(1 << 14);
             while responses.read_buf(&mut piece).await? > 0 && !backend.is_muted.load(Ordering::Relaxed) {

@@ -110,8 +110,8 @@ impl Link {
                 });
             } else if self.shared.profile.denied.contains(&ApiKey::DescribeConfigs) {
                 self.shared.refuse("DescribeConfigs");
-                (result.error_code, result.configs) =
-                    (ErrorCode::ClusterAuthorizationFailed.number(), Vec::new());
+                result.error_code = ErrorCode::ClusterAuthorizationFailed.number();
+                result.configs = Vec::new();
             } else {
                 result.configs.retain(|one| (self.shared.profile.shows_broker_config)(&one.name));
             }
@@ -121,7 +121,8 @@ impl Link {
 
     /// Gives all topics but internal ones the configs of their creation, if that is due.
     pub(super) fn reset_configs(&mut self) -> anyhow::Result<()> {
-        let (mut state, mut request) = (self.shared.state(), IncrementalAlterConfigsRequest::default());
+        let mut state = self.shared.state();
+        let mut request = IncrementalAlterConfigsRequest::default();
         if state.last_reset.is_some_and(|last| last.elapsed() < RESET_INTERVAL) {
             return Ok(());
         }

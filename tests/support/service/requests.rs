@@ -64,7 +64,8 @@ impl Link {
         let has_own_acls = profile.acls != Acls::Kafka;
         let protects = !profile.protected.is_empty();
         let holds_batches = !self.shared.state().held_from.is_empty();
-        let (api, request) = (ApiKey::from_number(key), (frame, version));
+        let api = ApiKey::from_number(key);
+        let request = (frame, version);
         let is_held_back =
             api.is_some_and(|api| profile.denied.contains(&api) || profile.dropped.contains(&api));
         match api {
@@ -220,8 +221,8 @@ impl Link {
                 let leader = self.shared.state().leaders.get(&(name.clone(), one.partition_index)).copied();
                 if leader.is_some_and(|port| port != self.port) {
                     self.shared.refuse("Fetch without a rack");
-                    (one.error_code, one.records) =
-                        (ErrorCode::NotLeaderOrFollower.number(), Some(Bytes::new()));
+                    one.error_code = ErrorCode::NotLeaderOrFollower.number();
+                    one.records = Some(Bytes::new());
                 }
             }
         }

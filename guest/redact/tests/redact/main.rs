@@ -28,8 +28,10 @@ fn batch(records: Vec<NewRecord<'_>>) -> Vec<u8> {
 
 fn at_100(call: Call) -> Call {
     let mut call = call;
-    (call.position.start, call.position.end) = (100, 100);
-    (call.position.high_watermark, call.position.stable_offset) = (100, 100);
+    call.position.start = 100;
+    call.position.end = 100;
+    call.position.high_watermark = 100;
+    call.position.stable_offset = 100;
     call.request.expected_end = 100;
     call
 }
@@ -55,7 +57,8 @@ fn show(record: &Record<'_>) -> String {
     };
     let headers: Vec<_> =
         record.headers.map(|header| text(Some(header.key)) + "=" + &text(header.value)).collect();
-    let (offset, time) = (record.offset_delta, record.timestamp_delta);
+    let offset = record.offset_delta;
+    let time = record.timestamp_delta;
     format!("{offset} {time} {} {} {}", text(record.key), text(record.value), headers.join("&"))
         .trim_end()
         .to_owned()
@@ -85,7 +88,8 @@ fn without_rules_redact_behaves_like_exact_mirroring() {
     let call = at_100(call()).batch(&bytes);
     assert_eq!(call.judge(&Redact), call.judge(&ExactMirroring));
     let mut described = ExactMirroring.describe();
-    (described.name, described.rewrites) = ("redact".to_owned(), true);
+    described.name = "redact".to_owned();
+    described.rewrites = true;
     assert_eq!(Redact.describe(), described);
 }
 
@@ -367,6 +371,8 @@ fn each_batch_of_a_request_is_settled_for_itself_and_the_stored_ones_are_not_rea
     let mut stored = call;
     stored.log.comparison = verbatim_kit::Comparison::Same;
     stored.log.records = vec![Err(Unreadable::Corrupt); 2];
-    (stored.position.end, stored.position.high_watermark, stored.position.stable_offset) = (201, 201, 201);
+    stored.position.end = 201;
+    stored.position.high_watermark = 201;
+    stored.position.stable_offset = 201;
     assert_eq!(stored.judge(&Redact).settled, [Settled::Duplicate(0, 100), Settled::Duplicate(1, 200)]);
 }

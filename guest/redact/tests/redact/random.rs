@@ -51,7 +51,8 @@ fn build(data: &[Data]) -> (Vec<u8>, Vec<u8>) {
     let mut plain = Vec::new();
     for (place, (key, value, headers, attributes, time)) in (0..).zip(data) {
         let mut record = NewRecord::new(place * 3, *time);
-        (record.key, record.value) = (key.as_deref(), value.as_deref());
+        record.key = key.as_deref();
+        record.value = value.as_deref();
         record.headers =
             headers.iter().map(|(name, value)| (&names[usize::from(*name)][..], value.as_deref())).collect();
         let one = BatchBuilder::new(0).base_timestamp(0).record(record).plain_records().unwrap();

@@ -12,7 +12,8 @@ use crate::tokens::tokens;
 use crate::wire::MAX_NAME_BYTES;
 
 pub(super) fn parse(source: &registry::Schema) -> Result<Layout, String> {
-    let (mut parser, mut root) = (Parser::default(), (Type::Null, Vec::new()));
+    let mut parser = Parser::default();
+    let mut root = (Type::Null, Vec::new());
     // Each schema sees all types of those before it.
     for text in source.references.iter().map(|(_, text)| text).chain([&source.text]) {
         let without_comments = || json_validator::read_schema(&tokens(text).collect::<Vec<_>>().join(" "));

@@ -43,7 +43,8 @@ impl<'a> Candidates<'a> {
     }
 
     fn automatic(&mut self, nodes: &[usize], depth: usize) -> Vec<String> {
-        let (all, types) = (self.shape.with_branches(nodes), self.types);
+        let all = self.shape.with_branches(nodes);
+        let types = self.types;
         let schemas = || all.iter().filter_map(|node| types.0.get(*node)).map(|subschema| &subschema.own);
         let plain = [json!(STARS), json!(0), json!(false), json!([]), json!({})];
         // Consumers parse such a string even if nothing validates it.
@@ -114,7 +115,8 @@ impl<'a> Candidates<'a> {
 
     /// Keeps the texts that some node allows. Which nodes apply can depend on the record, so those that most allow come first.
     fn fitting(&mut self, nodes: &[usize], texts: Vec<String>) -> Vec<String> {
-        let (mut seen, mut ranked) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut ranked = Vec::new();
         for text in texts.into_iter().filter(|text| seen.insert(text.clone())).take(MAX_TRIED) {
             let mut known = BTreeMap::new();
             let allowing = nodes.iter().filter(|node| self.allows(**node, &text, &mut known)).count();

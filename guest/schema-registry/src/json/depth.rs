@@ -29,7 +29,8 @@ pub(super) fn limit<'a>(
         graph.visit(node, schema, &resolver, draft);
     }
     // After each round: the nodes at the end of a chain of that length, with the fewest levels that it takes.
-    let (mut reached, mut fewest) = (vec![(root, 0)], vec![None; graph.edges.len()]);
+    let mut reached = vec![(root, 0)];
+    let mut fewest = vec![None; graph.edges.len()];
     for _ in 0..MAX_NESTED {
         let mut next = Vec::new();
         for (from, levels) in reached {

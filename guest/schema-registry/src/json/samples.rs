@@ -49,7 +49,8 @@ fn matching(pattern: &Hir, missing: &mut usize) -> Option<String> {
             "0xX* ".chars().find(is_in).or(class.iter().next().map(|range| range.start()))?.into()
         }
         HirKind::Repetition(repeated) => {
-            let (once, least) = (matching(&repeated.sub, &mut 0)?, repeated.min as usize);
+            let once = matching(&repeated.sub, &mut 0)?;
+            let least = repeated.min as usize;
             let room = repeated.max.map_or(MAX_LEN, |most| (most as usize).saturating_sub(least));
             let more = missing.div_ceil(once.len().max(1)).min(room);
             *missing = missing.saturating_sub(more * once.len());

@@ -28,7 +28,8 @@ pub(super) fn read<T>(
     let mut root = repair::read(&source.text)?;
     // A registry's default differs from the library's.
     let draft = Draft::Draft7.detect(&root);
-    let (references, mut weight) = (References::new(&source.references), Weight::default());
+    let references = References::new(&source.references);
+    let mut weight = Weight::default();
     weight.add(&mut root)?;
     let unresolved = |error| format!("has a `$ref` to something that is not among its references: {error}");
     let base =

@@ -42,7 +42,8 @@ impl Types {
     pub(crate) fn new(schema: &registry::Schema, shape: &mut Shape) -> Result<Self, String> {
         shape.hides_branches = true;
         let (_, types) = source::read(schema, |root, resolver, draft| {
-            let (mut found, mut types) = (Found::default(), Vec::new());
+            let mut found = Found::default();
+            let mut types = Vec::new();
             found.number((root, resolver, draft));
             while let Some(located) = found.all.get(types.len()).cloned() {
                 let (node, subschema) = found.describe(located);
@@ -77,7 +78,9 @@ impl<'a> Found<'a> {
     }
 
     fn describe(&mut self, (schema, resolver, draft): Located<'a>) -> (Node, Subschema) {
-        let (mut edges, mut choices, mut own) = (Vec::new(), Vec::new(), serde_json::Map::new());
+        let mut edges = Vec::new();
+        let mut choices = Vec::new();
+        let mut own = serde_json::Map::new();
         // Old drafts ignore all keywords beside a reference.
         let only_refers =
             matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7) && schema.get("$ref").is_some();

@@ -33,7 +33,8 @@ impl Weight {
     /// Adds a document, and repairs its patterns.
     pub(super) fn add(&mut self, document: &mut Value) -> Result<(), String> {
         self.add_value(document, 0, 0)?;
-        let (patterns, states) = (self.patterns.len(), self.states);
+        let patterns = self.patterns.len();
+        let states = self.states;
         json_validator::rewrite_patterns(document, &mut |text| self.add_pattern(text));
         if self.states > MAX_STATES {
             return Err("has too large patterns: lower their counts in `{}`, and use `maxLength`".to_owned());

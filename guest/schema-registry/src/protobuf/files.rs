@@ -67,6 +67,7 @@ fn file(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
     if file.syntax() == "editions" {
         return Err(EDITIONS.to_owned());
     }
-    (file.name, file.source_code_info) = (Some(name.to_owned()), None);
+    file.name = Some(name.to_owned());
+    file.source_code_info = None;
     Ok(file)
 }

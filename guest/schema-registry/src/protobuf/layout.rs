@@ -80,7 +80,8 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn new(files: &[FileDescriptorProto]) -> Result<Self, String> {
-        let (mut names, mut top) = (Names::default(), None);
+        let mut names = Names::default();
+        let mut top = None;
         for file in files {
             names.is_proto3 = file.syntax() == "proto3";
             let messages = names.declare(file.package(), &file.message_type, &file.enum_type)?;
@@ -150,7 +151,8 @@ impl<'a> Names<'a> {
             let inner = nested.iter().zip(&descriptor.nested_type);
             let declared = inner.filter(|(_, inner)| !is_map_entry(inner)).map(|(index, _)| *index).collect();
             if let Some((_, message)) = self.messages.get_mut(index) {
-                let (is_map_entry, is_proto3) = (is_map_entry(descriptor), self.is_proto3);
+                let is_map_entry = is_map_entry(descriptor);
+                let is_proto3 = self.is_proto3;
                 *message = Message { name, nested, declared, is_map_entry, is_proto3, ..Message::default() };
             }
             indexes.push(index);

@@ -17,7 +17,9 @@ pub(super) fn parse(name: &str, text: &str) -> Option<FileDescriptorProto> {
 
 /// Returns the text with plain names, and without what does not affect the encoding.
 fn simplified(text: &str) -> Option<String> {
-    let (mut rest, mut out, mut last) = (tokens(text).peekable(), String::new(), ";");
+    let mut rest = tokens(text).peekable();
+    let mut out = String::new();
+    let mut last = ";";
     while let Some(token) = rest.next() {
         match (last, token) {
             (_, "[") => skip(&mut rest, "]")?,

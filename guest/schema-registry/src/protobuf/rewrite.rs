@@ -42,7 +42,9 @@ impl Rewrite<'_> {
         parts: Option<&Parts>,
         data: &[u8],
     ) -> Result<(), Fault> {
-        let (fields, plan, mut reader) = (self.layout.fields(message), self.plan, Reader(data));
+        let fields = self.layout.fields(message);
+        let plan = self.plan;
+        let mut reader = Reader(data);
         while let Some(found) = next(self.layout, &mut reader)? {
             let index = fields.binary_search_by_key(&found.number, |field| field.number).ok();
             let action = index.and_then(|index| plan.actions.get(*actions.get(index)?));
@@ -72,7 +74,8 @@ impl Rewrite<'_> {
             return self.value(field, self.plan.actions.get(parts.edge(0)), found);
         };
         // The key may follow the value, and the last one counts.
-        let (mut reader, mut key) = (Reader(found.content), &[][..]);
+        let mut reader = Reader(found.content);
+        let mut key = &[][..];
         while let Some(inner) = next(self.layout, &mut reader)? {
             key = if inner.number == 1 { inner.content } else { key };
         }
@@ -134,7 +137,9 @@ impl Rewrite<'_> {
 fn next<'a>(layout: &Layout, reader: &mut Reader<'a>) -> Result<Option<Occurrence<'a>>, Fault> {
     let start = reader.0;
     let tag = if start.is_empty() { GROUP_END } else { reader.varint()? };
-    let (number, wire_type, after_tag) = (u32::try_from(tag >> 3).unwrap_or(0), tag & 7, reader.0);
+    let number = u32::try_from(tag >> 3).unwrap_or(0);
+    let wire_type = tag & 7;
+    let after_tag = reader.0;
     let content = match wire_type {
         GROUP_END => return Ok(None),
         DELIMITED => delimited(reader)?.0,

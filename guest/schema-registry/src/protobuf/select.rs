@@ -39,7 +39,8 @@ fn by_indexes(layout: &Layout, reader: &mut Reader<'_>) -> Result<[Option<usize>
     let first = if count == 0 { 0 } else { reader.zigzag()? };
     let at = |list: &[usize], index: i64| list.get(usize::try_from(index).ok()?).copied();
     let message = |index: usize| layout.messages.get(index);
-    let (mut without, mut with) = (at(&layout.top, first), at(&layout.top, first));
+    let mut without = at(&layout.top, first);
+    let mut with = at(&layout.top, first);
     for _ in 1..count {
         let index = reader.zigzag()?;
         without = without.and_then(|outer| at(&message(outer)?.declared, index));

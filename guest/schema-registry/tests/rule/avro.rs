@@ -53,7 +53,8 @@ fn random_value(rng: &mut Rng, depth: usize) -> Value {
 #[test]
 fn random_and_damaged_records_get_the_verdicts_of_the_library() {
     avro(ALL_TYPES);
-    let (mut rng, parsed) = (random(), apache_avro::Schema::parse_str(ALL_TYPES).unwrap());
+    let mut rng = random();
+    let parsed = apache_avro::Schema::parse_str(ALL_TYPES).unwrap();
     let writer = GenericDatumWriter::builder(&parsed).build().unwrap();
     let reader = GenericDatumReader::builder(&parsed).build().unwrap();
     let mut accepted = 0;

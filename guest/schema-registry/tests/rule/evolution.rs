@@ -152,7 +152,8 @@ fn aliases_are_followed() {
 #[test]
 fn protobuf_fields_are_followed_by_their_numbers() {
     let file = |fields| format!("syntax = 'proto3'; message A {{ Pay pay = 1; }} message Pay {{ {fields} }}");
-    let (first, data) = (file("int32 card = 1;"), [0, 10, 4, 8, 5, 16, 6]);
+    let first = file("int32 card = 1;");
+    let data = [0, 10, 4, 8, 5, 16, 6];
     versions(Format::Protobuf, [&first, &file("int32 pan = 1; int32 note = 2;")]);
     assert_eq!(masked("$.pay.card", data), [0, 10, 2, 16, 6]);
     assert_eq!(masked("$.pay.card $.pay.pan=off", data), data);

@@ -18,7 +18,8 @@ pub(crate) fn json(schema: &Value) {
 
 #[test]
 fn damaged_text_gets_the_verdict_of_its_parsed_value() {
-    let (mut rng, order) = (random(), ORDER.parse().unwrap());
+    let mut rng = random();
+    let order = ORDER.parse().unwrap();
     let reference = jsonschema::draft7::new(&order).unwrap();
     json(&order);
     accepts(VALID);

@@ -35,7 +35,8 @@ fn keys(keys: &[(&str, &str)]) -> Keys {
 
 fn record(key: Option<Vec<u8>>, value: Option<Vec<u8>>) -> Record {
     let mut record = Record::default();
-    (record.key, record.value) = (key, value);
+    record.key = key;
+    record.value = value;
     record
 }
 

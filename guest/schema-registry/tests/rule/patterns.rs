@@ -47,10 +47,8 @@ fn lenient_syntax_has_the_meaning_that_javascript_or_java_gives_it() {
         (r"^\uD83D\uDE00$", "😀", "a"),
     ] {
         for draft in DRAFTS {
-            let (text, names) = (
-                json!({"$schema": draft, "pattern": pattern}),
-                json!({"$schema": draft, "patternProperties": {pattern: false}}),
-            );
+            let text = json!({"$schema": draft, "pattern": pattern});
+            let names = json!({"$schema": draft, "patternProperties": {pattern: false}});
             for (sample, matches) in [(matching, true), (other, false)] {
                 assert_eq!(is_valid(&text, &json!(sample)), Ok(matches), "{text}: {sample}");
                 assert_eq!(is_valid(&names, &json!({sample: 1})), Ok(!matches), "{names}: {sample}");
@@ -103,8 +101,8 @@ fn a_pattern_that_the_library_accepts_keeps_its_meaning() {
         "[", "[", "]", "]", "^", "-", "-", "\\", r"\w", r"\d", ".", "a", "z", "é", "{", "}", "1", ",", "&",
         "(", ")", "*", ":", "[]", "[^]", "|", "(?i)", r"\A", r"\z",
     ];
-    let (mut rng, options) =
-        (random(), jsonschema::options().with_pattern_options(jsonschema::PatternOptions::regex()));
+    let mut rng = random();
+    let options = jsonschema::options().with_pattern_options(jsonschema::PatternOptions::regex());
     for _ in 0..1_500 {
         let mut text = |most| (0..rng.usize(1..most)).map(|_| rng.choice(parts).unwrap()).collect::<String>();
         let schema = json!({"pattern": text(8)});

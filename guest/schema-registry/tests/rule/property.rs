@@ -157,10 +157,13 @@ impl Model {
         is_read_as: impl Fn(&[u8], &Value) -> bool,
     ) -> usize {
         register(Schema::new(self.format, schema));
-        let (masks, mut count) = (self.paths.join(" "), 0);
+        let masks = self.paths.join(" ");
+        let mut count = 0;
         for _ in 0..4 {
-            let (value, mut secrets) = (self.value(rng, &ROOT, 3), Vec::new());
-            let (expected, original) = (self.expected(&ROOT, &value, &[], &mut secrets), write(&value));
+            let value = self.value(rng, &ROOT, 3);
+            let mut secrets = Vec::new();
+            let expected = self.expected(&ROOT, &value, &[], &mut secrets);
+            let original = write(&value);
             let stored = masked(&masks, &original);
             assert!(
                 is_read_as(&stored, &expected),
@@ -333,8 +336,8 @@ fn json_loses_exactly_its_masked_values() {
             schema["definitions"][index.to_string()] =
                 json!({"type": "object", "properties": properties, "required": required});
         }
-        let (validator, write) =
-            (jsonschema::draft7::new(&schema).unwrap(), |value: &Value| value.to_string().into());
+        let validator = jsonschema::draft7::new(&schema).unwrap();
+        let write = |value: &Value| value.to_string().into();
         model.check(rng, &schema.to_string(), write, |bytes, value| {
             serde_json::from_slice::<Value>(bytes).unwrap() == *value && validator.is_valid(value)
         })

@@ -84,7 +84,8 @@ fn map_has_wrong_wire_type(bytes: &[u8]) -> bool {
 
 #[test]
 fn random_and_damaged_records_get_the_verdicts_of_the_library() {
-    let (mut rng, all) = (random(), pool(ALL_TYPES).get_message_by_name("shop.v1.All").unwrap());
+    let mut rng = random();
+    let all = pool(ALL_TYPES).get_message_by_name("shop.v1.All").unwrap();
     for text in [ALL_TYPES, &base64(ALL_TYPES)] {
         proto(text);
         let mut accepted = 0;
@@ -93,8 +94,8 @@ fn random_and_damaged_records_get_the_verdicts_of_the_library() {
             accepts(first(&bytes));
             for _ in 0..20 {
                 let bytes = damaged(&mut rng, &bytes);
-                let (decoded, verdict) =
-                    (DynamicMessage::decode(all.clone(), bytes.as_slice()), verdict(first(&bytes)));
+                let decoded = DynamicMessage::decode(all.clone(), bytes.as_slice());
+                let verdict = verdict(first(&bytes));
                 // The library ignores the wire type of a map.
                 assert!(
                     decoded.is_ok() == (verdict == Verdict::Accept) || map_has_wrong_wire_type(&bytes),
@@ -215,7 +216,8 @@ fn nesting_has_limits() {
 #[test]
 fn damaged_schemas_cause_no_panic() {
     survives_damage(Format::Protobuf, ALL_TYPES, b"\0\x62\x02\x08\x01");
-    let (mut rng, descriptor) = (random(), pool(ALL_TYPES).files().next().unwrap().encode_to_vec());
+    let mut rng = random();
+    let descriptor = pool(ALL_TYPES).files().next().unwrap().encode_to_vec();
     for _ in 0..500 {
         proto(&data_encoding::BASE64.encode(&damaged(&mut rng, &descriptor)));
         verdict(b"\0\x62\x02\x08\x01");

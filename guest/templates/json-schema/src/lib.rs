@@ -20,7 +20,8 @@ pub struct Config {
 
 /// Reads the keys of a topic.
 pub fn configure(mut keys: Keys) -> Result<Config, String> {
-    let (schema, prefix) = (keys.remove("schema"), keys.remove("prefix"));
+    let schema = keys.remove("schema");
+    let prefix = keys.remove("prefix");
     if let Some(key) = keys.keys().next() {
         return Err(format!("unknown key `{key}`: this rule has the keys `schema` and `prefix`"));
     }

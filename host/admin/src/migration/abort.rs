@@ -187,7 +187,8 @@ async fn examine(target: &Client, roles: &Roles, groups: Groups) -> anyhow::Resu
         .iter()
         .filter(|topic| matches!(topic.role, Role::DirectCopy(false) | Role::Aborted(false)));
     let created: Vec<TopicInfo> = created.filter_map(|topic| topic.target.clone()).collect();
-    let (ends, mut kept) = (target.with_address(ends(&target.cluster, &created).await)?, BTreeMap::new());
+    let ends = target.with_address(ends(&target.cluster, &created).await)?;
+    let mut kept = BTreeMap::new();
     if !Mutant::BlindAbort.is_active() {
         for (topic, found) in target.with_address(target.copies.foreign_records(&created).await)? {
             kept.insert(topic, format!("{found}; these records exist nowhere else, so find their producer, and save them with a consumer"));

@@ -72,8 +72,9 @@ impl Actions<'_> {
 
     pub(super) async fn prepare(self) -> anyhow::Result<Option<Host>> {
         self.end_earlier_attempt().await?;
-        let (Migration { config, clusters, .. }, plan, target) =
-            (self.migration, self.plan, &self.target.client);
+        let Migration { config, clusters, .. } = self.migration;
+        let plan = self.plan;
+        let target = &self.target.client;
         let host = match &plan.host_plan {
             Some(host_plan) => Some(host_plan.start(target).await?),
             None => None,
@@ -148,8 +149,10 @@ impl Actions<'_> {
         if !self.plan.is_direct {
             return Ok(Ok(None));
         }
-        let (promoter, topics) = (target.copies.promoter(), source.topics());
-        let (mandate, records) = (&self.plan.mandate, Box::pin(self.record_source(&source)));
+        let promoter = target.copies.promoter();
+        let topics = source.topics();
+        let mandate = &self.plan.mandate;
+        let records = Box::pin(self.record_source(&source));
         let sealed = promoter.seal_copies(&topics, mandate, have_passed, retained.as_ref(), records).await;
         let sealed = match target.with_address(sealed)? {
             Ok(sealed) => sealed,
@@ -185,7 +188,8 @@ impl Actions<'_> {
         source: Arc<LastLook>,
         sealed: Option<Sealed>,
     ) -> anyhow::Result<Outcome> {
-        let (target, topics) = (&self.target.client, source.topics());
+        let target = &self.target.client;
+        let topics = source.topics();
         let Some(sealed) = sealed else { return self.target.promote(&topics).await.map(|()| Outcome::Done) };
         let other = if self.plan.cut_over.is_some() {
             "a gateway at the limit of the hold, or another command,"
@@ -205,7 +209,8 @@ impl Actions<'_> {
 
     /// Returns the error with which the migration ends.
     pub(super) async fn undo(self, undo: Undo) -> anyhow::Error {
-        let (Migration { config, clusters, .. }, topics) = (self.migration, names(&undo.topics));
+        let Migration { config, clusters, .. } = self.migration;
+        let topics = names(&undo.topics);
         let Clusters { source, target } = clusters;
         let (clients, cause) = tokio::join!(self.release_clients(), silence::explain(undo.cause, clusters));
         // Errors are ignored, because the next run stops and unseals again.

@@ -57,7 +57,9 @@ struct Mark {
 
 impl Backlog {
     pub(super) fn compare(&mut self, now: Instant, source: &Ends, copies: &Snapshot) -> Lag {
-        let (mut time, mut behind, mut reason) = (Duration::ZERO, 0_usize, None);
+        let mut time = Duration::ZERO;
+        let mut behind = 0_usize;
+        let mut reason = None;
         for one in &copies.partitions {
             let partition = place(one);
             let end = source.get(&partition).map(|end| end.stable);
@@ -116,7 +118,8 @@ impl Trail {
     fn rest_if_losing(&mut self, now: Mark) -> Option<Duration> {
         let mark = self.mark.filter(|mark| mark.copy < now.copy && now.at <= mark.at + TREND);
         let mark = *self.mark.insert(mark.unwrap_or(now));
-        let (time, copied) = (now.at.saturating_duration_since(mark.at), now.copy.abs_diff(mark.copy));
+        let time = now.at.saturating_duration_since(mark.at);
+        let copied = now.copy.abs_diff(mark.copy);
         let is_losing = time >= STEP && now.source.abs_diff(mark.source) > copied;
         let ms = (time.as_millis() * u128::from(now.source.abs_diff(now.copy))).checked_div(copied.into())?;
         is_losing.then_some(Duration::from_millis(ms.try_into().ok()?))
@@ -134,7 +137,8 @@ mod tests {
 
     /// Does the same for a source with this log start offset.
     fn near_from(start: i64, copy: fn(i64) -> i64) -> (Option<i64>, Option<i64>) {
-        let (zero, mut trail) = (Instant::now(), Trail::default());
+        let zero = Instant::now();
+        let mut trail = Trail::default();
         let near = Vec::from_iter((0..200_i64).filter(|second| {
             trail.follow(
                 zero + Duration::from_secs(second.unsigned_abs()),

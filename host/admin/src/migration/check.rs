@@ -39,7 +39,8 @@ const HANGING_MS: i64 = 15 * 60_000;
 
 pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan {
     let Clusters { source, target } = clusters;
-    let (from, to) = (source.address().to_owned(), target.address().to_owned());
+    let from = source.address().to_owned();
+    let to = target.address().to_owned();
     let mut plan = Plan { source: from, target: to, is_direct: config.direct().is_some(), ..Plan::default() };
     let connected: [_; 2] = tokio::join!(connect(&source.bootstrap), connect(&target.bootstrap)).into();
     plan.problems.extend(connected.iter().filter_map(|one| Some(format!("{:#}", one.as_ref().err()?))));
@@ -52,7 +53,10 @@ pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan
     let mut narrowed = None;
     match config.live {
         Some(options) => match part::choose(config, clusters, options).await {
-            Ok((cut_over, own)) => (plan.cut_over, narrowed) = (Some(cut_over), own),
+            Ok((cut_over, own)) => {
+                plan.cut_over = Some(cut_over);
+                narrowed = own;
+            }
             Err(error) => plan.problems.push(format!("{error:#}")),
         },
         None => {
@@ -124,7 +128,8 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
         match host::derive(config, clusters).await {
             Ok(host_plan) => {
                 plan.problems.extend(host_plan.check().await.err().map(|error| format!("{error:#}")));
-                (plan.host, plan.host_plan) = (Some(host_plan.describe()), Some(host_plan));
+                plan.host = Some(host_plan.describe());
+                plan.host_plan = Some(host_plan);
             }
             Err(error) => plan.problems.push(format!("{error:#}")),
         }
@@ -218,7 +223,9 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
         mirror.target_config.set_direct(direct);
     }
     // `security::check` covers these, for all topics.
-    (mirror.acls, mirror.quotas, mirror.users) = (false, false, false);
+    mirror.acls = false;
+    mirror.quotas = false;
+    mirror.users = false;
     let Preview { plan: planned, mut inventory, effort, dangers, caveats, group_warnings, .. } =
         match preview(&mirror, will_join).await {
             Ok(preview) => preview,
@@ -270,7 +277,8 @@ fn at_target(remedy: &str, plan: &Plan) -> String {
 
 /// Describes these items. Some have a sentence of their own, which omits the remedy.
 fn with_remedies<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
-    let (mut whole, mut texts) = (Vec::new(), Vec::new());
+    let mut whole = Vec::new();
+    let mut texts = Vec::new();
     for item in items {
         match item.remedy.as_ref().filter(|remedy| !item.to_string().contains(*remedy)) {
             Some(remedy) => texts.push(format!("{item}; remedy: {remedy}")),
@@ -282,7 +290,8 @@ fn with_remedies<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
 
 /// Remembers the transactions that seem abandoned. Returns the partitions whose source begins after the end of their copy.
 fn note_partitions(topics: &[verbatim_mirror::mirror::PlannedTopic], plan: &mut Plan) -> BTreeSet<String> {
-    let (old, mut lost) = (0..verbatim_protocol::clock::now_ms().saturating_sub(HANGING_MS), BTreeSet::new());
+    let old = 0..verbatim_protocol::clock::now_ms().saturating_sub(HANGING_MS);
+    let mut lost = BTreeSet::new();
     for topic in topics {
         for one in &topic.partitions {
             let partition = Partition { topic: topic.topic.clone(), index: one.partition };
@@ -302,7 +311,8 @@ async fn check_fence(
     Clusters { source, .. }: &Clusters,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    let (pending, address) = (Vec::from_iter(plan.names()), source.address());
+    let pending = Vec::from_iter(plan.names());
+    let address = source.address();
     if !config.fences || pending.is_empty() {
         return Ok(());
     }

@@ -91,7 +91,8 @@ pub(super) async fn estimate(
     let brokers = clusters.target.cluster.brokers().await.map_or(1, |brokers| brokers.len());
     let later = baseline.later(source, roles, plan).await;
     let growth = baseline.sample_growth(&later, source).await;
-    let (mut workloads, mut replicated) = (Vec::new(), 0_u64);
+    let mut workloads = Vec::new();
+    let mut replicated = 0_u64;
     for RemainingOffsets { partition, offsets, all, .. } in rests {
         let (size, per) = sizes.get(&partition).map_or((sample.bytes, sample.offsets), |size| (*size, all));
         let bytes = scaled(size, offsets, per);
@@ -131,8 +132,8 @@ async fn rests(
     roles: &Roles,
     plan: &Plan,
 ) -> Option<Vec<RemainingOffsets>> {
-    let (topics, begun) =
-        (pending(roles, plan), BTreeSet::from_iter(plan.with(&[Step::Resume, Step::Continue])));
+    let topics = pending(roles, plan);
+    let begun = BTreeSet::from_iter(plan.with(&[Step::Resume, Step::Continue]));
     let copies: Vec<TopicInfo> = roles
         .topics
         .iter()
@@ -142,8 +143,8 @@ async fn rests(
     // The leader of an exact copy may have been killed a moment ago.
     let copied = tokio::time::timeout(Duration::from_secs(2), ends(&target.cluster, &copies)).await;
     let copied = copied.ok().and_then(Result::ok).unwrap_or_default();
-    let (starts, ends) =
-        (starts(&source.cluster, &topics).await.ok()?, ends(&source.cluster, &topics).await.ok()?);
+    let starts = starts(&source.cluster, &topics).await.ok()?;
+    let ends = ends(&source.cluster, &topics).await.ok()?;
     let rest = |((partition, start), end): ((Partition, i64), i64)| {
         let from = copied.get(&partition).map_or(start, |copy| copy.stable.max(start));
         let after = |offset: i64| u64::try_from(end.saturating_sub(offset)).unwrap_or(0);

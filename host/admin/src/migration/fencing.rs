@@ -58,7 +58,8 @@ async fn settle(
     clusters: &Clusters,
     mut scope: Scope,
 ) -> anyhow::Result<Vec<String>> {
-    let (mut patience, mut changes) = (Patience::default(), 0..CHANGES_MAX);
+    let mut patience = Patience::default();
+    let mut changes = 0..CHANGES_MAX;
     loop {
         match round(config, clusters, &mut scope).await {
             Ok(Some(fenced)) => return Ok(fenced),

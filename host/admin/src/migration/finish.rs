@@ -57,7 +57,8 @@ pub(super) async fn finish(
     promoted: Option<Promoted>,
     host: Option<Host>,
 ) -> Report {
-    let (Migration { config, clusters, stop, .. }, at) = (migration, Instant::now());
+    let Migration { config, clusters, stop, .. } = migration;
+    let at = Instant::now();
     let mut report = Report::of(plan);
     let mut topics = plan.names();
     topics.extend(promoted.iter().flat_map(|promoted| promoted.source.topics()));
@@ -118,7 +119,8 @@ pub(super) async fn finish(
 
 /// Forgets the additions of this migration. Exact copies have needed the state topic only for those.
 pub(super) async fn remove_state(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<()> {
-    let (target, name) = (&clusters.target, additions_name(config, clusters).await?);
+    let target = &clusters.target;
+    let name = additions_name(config, clusters).await?;
     let removed = async {
         target.with_address(target.copies.additions(&name).await)?;
         target.with_address(target.copies.forget_additions(&name).await)?;
@@ -207,7 +209,9 @@ async fn add_tasks(
     topics: &BTreeSet<&str>,
     report: &mut Report,
 ) {
-    let (from, to, tasks) = (&plan.source, &plan.target, &mut report.tasks);
+    let from = &plan.source;
+    let to = &plan.target;
+    let tasks = &mut report.tasks;
     if let Some(part) = config.part.as_ref().filter(|part| !part.movement.is_last()) {
         return tasks.extend(part::tasks(&part.movement, plan));
     }

@@ -73,7 +73,8 @@ pub(super) async fn read(
     let responses = try_join_all(asked).await?.into_iter().flatten();
     let group = |(id, (offsets, has_members)): (&&str, (Vec<GroupOffset>, bool))| {
         let listed = listing.groups.get(*id)?;
-        let (has_members, is_used) = (has_members || listed.has_members, !listed.protocol.is_empty());
+        let has_members = has_members || listed.has_members;
+        let is_used = !listed.protocol.is_empty();
         let is_share = listed.protocol == SHARE;
         Some(((*id).to_owned(), Group { coordinator: listed.node, has_members, is_used, is_share, offsets }))
     };

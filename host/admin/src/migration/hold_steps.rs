@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn the_longest_step_has_the_remedy() {
-        let (mut steps, zero) = (HoldSteps::default(), Instant::now());
+        let mut steps = HoldSteps::default();
+        let zero = Instant::now();
         let actions = [
             Action::Refresh,
             Action::Hold(Default::default()),

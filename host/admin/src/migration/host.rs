@@ -56,7 +56,8 @@ struct BrokerSettings {
 pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<HostPlan> {
     let options =
         config.host.clone().context("exact copies need a host; configure one, or make direct copies")?;
-    let (target, digest) = (&clusters.target, clusters.digest(&[]).await?);
+    let target = &clusters.target;
+    let digest = clusters.digest(&[]).await?;
     let node = options.node_id.map_or_else(|| i32::try_from(NODE_MIN + digest % NODES), Ok)?;
     let stock = BrokerSettings::ask(target, node).await?;
     let has_authorizer = !matches!(target.cluster.acls().await, Err(ClusterError::Refused { code, .. }) if code == ErrorCode::SecurityDisabled.number());
@@ -90,8 +91,11 @@ pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> any
         options.folder.join(format!("verbatim-migration-{node}")),
         (Ipv4Addr::LOCALHOST, 0).into(),
     );
-    (config.listen, config.node_id, config.join) = (listen, node, Some(join));
-    (config.authorizer, config.limits.connections_max) = (options.authorizer.clone(), CONNECTIONS_MAX);
+    config.listen = listen;
+    config.node_id = node;
+    config.join = Some(join);
+    config.authorizer = options.authorizer.clone();
+    config.limits.connections_max = CONNECTIONS_MAX;
     Ok(HostPlan { options, config, address })
 }
 
@@ -113,9 +117,10 @@ impl BrokerSettings {
             if list("process.roles").await.is_empty() {
                 continue;
             }
-            let (of_controllers, map) =
-                (list("controller.listener.names").await, list("listener.security.protocol.map").await);
-            let (advertised, all) = (list("advertised.listeners").await, list("listeners").await);
+            let of_controllers = list("controller.listener.names").await;
+            let map = list("listener.security.protocol.map").await;
+            let advertised = list("advertised.listeners").await;
+            let all = list("listeners").await;
             let given = if advertised.is_empty() { all } else { advertised };
             let addresses = given.iter().filter_map(|one| one.split_once("://"));
             let addresses = addresses
@@ -177,7 +182,8 @@ fn listeners(options: &HostOptions, stock: &BrokerSettings) -> anyhow::Result<Ve
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let (mut listeners, mut reserved) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut reserved = Vec::new();
     for (place, name) in (0..).zip(stock.addresses.keys()) {
         let port = options
             .port
@@ -185,7 +191,8 @@ fn listeners(options: &HostOptions, stock: &BrokerSettings) -> anyhow::Result<Ve
             .context("--port is too high for all listeners")?;
         let socket = TcpListener::bind((ip, port))
             .with_context(|| format!("the host cannot listen on {ip}:{port}; choose another --port"))?;
-        let (address, protocol) = (socket.local_addr()?, stock.protocol(name));
+        let address = socket.local_addr()?;
+        let protocol = stock.protocol(name);
         reserved.push(socket);
         let protection = match options.listeners.as_ref().filter(|_| protocol != Protocol::Plaintext) {
             Some(properties) => properties

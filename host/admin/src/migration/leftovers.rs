@@ -29,8 +29,8 @@ pub(super) async fn find(clusters: &Clusters, roles: &Roles) -> anyhow::Result<V
     let mut there = target.with_address(target.cluster.topics(Topics::All).await)?;
     there.retain(|topic| roles.get(&topic.name).is_none());
     let names = Vec::from_iter(there.iter().map(|topic| topic.name.as_str()));
-    let (mut direct, own) =
-        (target.with_address(target.copies.describe(&names).await)?, clusters.digest(&[]).await?);
+    let mut direct = target.with_address(target.copies.describe(&names).await)?;
+    let own = clusters.digest(&[]).await?;
     direct.retain(|_, copy| !copy.is_promoted && copy.clusters.is_none_or(|recorded| recorded == own));
     // The exact copies of a permanent host are not leftovers.
     let exact = match roles.has_records && !roles.is_host {
@@ -47,7 +47,8 @@ pub(super) async fn find(clusters: &Clusters, roles: &Roles) -> anyhow::Result<V
         };
         let is_renamed = ids.contains(&id) && ours.get(&topic.name) != Some(&id);
         let is_listed = ours.get(&topic.name).is_some_and(|ours| id.is_nil() || *ours == id);
-        let (name, has_source) = (topic.name.clone(), is_listed || hidden.contains_key(&topic.name));
+        let name = topic.name.clone();
+        let has_source = is_listed || hidden.contains_key(&topic.name);
         (!is_renamed).then_some(LeftBehind { topic: name, has_source, source: TopicInfo { id, ..topic } })
     });
     Ok(left.collect())

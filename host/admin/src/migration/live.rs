@@ -103,8 +103,8 @@ pub(super) async fn check(config: &MigrationConfig, plan: &mut Plan) -> anyhow::
         client_id,
         host,
     });
-    let (clients, pause_ms) =
-        (clients.collect(), found.pause.and_then(|pause| pause.as_millis().try_into().ok()));
+    let clients = clients.collect();
+    let pause_ms = found.pause.and_then(|pause| pause.as_millis().try_into().ok());
     plan.live = Some(LivePlan {
         gateways: found.gateways,
         clients,

@@ -322,10 +322,8 @@ impl Machine {
             // The clients must not wait for a new mirror.
             return self.undo(Cause::Blocked(obstacle));
         }
-        (self.retry, self.failed) = (
-            Some(facts.now + if self.route.is_live { RETRY_PAUSE / 10 } else { RETRY_PAUSE }),
-            Some(obstacle.clone()),
-        );
+        self.retry = Some(facts.now + if self.route.is_live { RETRY_PAUSE / 10 } else { RETRY_PAUSE });
+        self.failed = Some(obstacle.clone());
         if self.state.has_stopped_mirror() {
             return self.open(obstacle);
         }

@@ -66,17 +66,16 @@ impl Observers {
         plan: &'a Plan,
         config: &MirrorConfig,
     ) -> anyhow::Result<BoxFuture<'a, ()>> {
-        let (source, target) = (
-            Source::new(&migration.clusters.source, config),
-            Target::new(&migration.clusters.target, config),
-        );
+        let source = Source::new(&migration.clusters.source, config);
+        let target = Target::new(&migration.clusters.target, config);
         let copies = plan.is_direct.then(|| target.client.copies.clone());
         let verification =
             Verification::new(config, plan.cut_over.is_some(), copies, plan.mandate.clone(), plan.clusters)?;
         self.verifier = Some(verification.verifier());
         let published = Arc::clone(&self.published);
         Ok(Box::pin(async move {
-            let (first, status) = (plan.pending(), || migration.status.subscribe());
+            let first = plan.pending();
+            let status = || migration.status.subscribe();
             let are_near = || published.lag.borrow().obstacle.is_none();
             tokio::join!(
                 source.watch_topics(&first, status(), &published.topics),
@@ -90,7 +89,8 @@ impl Observers {
     }
 
     pub(super) fn look_at(&mut self, mirror: &Mirror) {
-        (self.snapshot, self.inventory) = (Arc::new(mirror.snapshot()), Arc::new(mirror.inventory()));
+        self.snapshot = Arc::new(mirror.snapshot());
+        self.inventory = Arc::new(mirror.inventory());
         let lag = self.backlog.compare(Instant::now(), &self.published.topics.borrow().last, &self.snapshot);
         self.published.lag.send_replace(lag);
     }
@@ -154,13 +154,15 @@ impl Observers {
     }
 
     pub(super) fn describe(&self, facts: &Facts<'_>, status: &mut Status) {
-        (status.written, status.active_groups) = (facts.lately_written(), facts.active_groups(facts.now));
+        status.written = facts.lately_written();
+        status.active_groups = facts.active_groups(facts.now);
         status.verified_percent =
             self.verifier.as_ref().map_or(0, |verifier| facts.verified.percent(&self.snapshot, verifier));
         status.lag_seconds = facts.lag.time.as_secs() / LAG_SECONDS * LAG_SECONDS;
         status.waits_for = facts.foreseen().into_iter().flatten().map(|one| one.text.clone()).collect();
         status.replicas = facts.target.replicas;
-        (status.snapshot, status.inventory) = (Arc::clone(&self.snapshot), Arc::clone(&self.inventory));
+        status.snapshot = Arc::clone(&self.snapshot);
+        status.inventory = Arc::clone(&self.inventory);
     }
 }
 
@@ -181,7 +183,8 @@ async fn watch_obstacles(migration: &Migration, plan: &Plan, published: &watch::
         return;
     }
     loop {
-        let (begun, snapshot) = (Instant::now(), Arc::clone(&status.borrow().snapshot));
+        let begun = Instant::now();
+        let snapshot = Arc::clone(&status.borrow().snapshot);
         let topics = BTreeSet::from_iter(
             snapshot.partitions.iter().map(|one| one.topic.as_str()).chain(plan.pending()),
         );

@@ -101,7 +101,8 @@ struct Position<'a> {
 impl Positions {
     /// Returns all obstacles. Groups with the same fault share one.
     pub(super) fn obstacles(&self) -> Vec<Obstacle> {
-        let (mut found, unknown) = (BTreeMap::<_, (Position<'_>, Vec<&str>)>::new(), Group::default());
+        let mut found = BTreeMap::<_, (Position<'_>, Vec<&str>)>::new();
+        let unknown = Group::default();
         for (id, group) in &self.source {
             for position in self.of(id, group) {
                 for fault in self.faults(position, self.target.get(id).unwrap_or(&unknown)) {
@@ -159,8 +160,8 @@ impl Positions {
     }
 
     fn of<'a>(&self, id: &'a str, group: &'a Group) -> Vec<Position<'a>> {
-        let (found, receipts) =
-            (offsets(&self.target, id), offsets(&self.target, &format!("{RECEIPT_PREFIX}{id}")));
+        let found = offsets(&self.target, id);
+        let receipts = offsets(&self.target, &format!("{RECEIPT_PREFIX}{id}"));
         let moving =
             group.offsets.iter().filter(|one| one.offset >= 0 && self.ends.contains_key(&one.partition));
         let positions = moving.map(|one| Position {
@@ -175,8 +176,8 @@ impl Positions {
 
     fn faults(&self, position: Position<'_>, there: &Group) -> impl Iterator<Item = Fault> + use<> {
         let Position { partition, offset, found, receipt, .. } = position;
-        let (continued, start) =
-            (self.continued.get(partition), self.starts.get(partition).copied().unwrap_or(0));
+        let continued = self.continued.get(partition);
+        let start = self.starts.get(partition).copied().unwrap_or(0);
         let is_early = self.refuses_early_members && there.offsets.is_empty();
         // The mirror takes its own commits back, and reports the others of a group that was never used.
         let is_foreign = match receipt {
@@ -202,7 +203,8 @@ impl Positions {
         fault: Fault,
         Position { group, partition, offset, found, .. }: Position<'_>,
     ) -> String {
-        let (Self { from, to, .. }, topic) = (self, &partition.topic);
+        let Self { from, to, .. } = self;
+        let topic = &partition.topic;
         let is_at = format!("group {group} is at offset {offset} of {partition}");
         let delete =
             format!("delete its offsets for {topic} there with kafka-consumer-groups.sh --delete-offsets");

@@ -36,7 +36,8 @@ impl PositionReader {
         topics: &[&str],
     ) -> anyhow::Result<Positions> {
         let Clusters { source, target } = clusters;
-        let (from, to) = (source.address().to_owned(), target.address().to_owned());
+        let from = source.address().to_owned();
+        let to = target.address().to_owned();
         // Reversed, so that the map keeps the first transaction of each partition.
         let hanging = self.hanging.iter().rev().map(|(of, open)| (of.clone(), open.first_offset)).collect();
         let mut positions = Positions { from, to, hanging, ..Positions::default() };
@@ -51,7 +52,8 @@ impl PositionReader {
             source.cluster.topics(Topics::Named(&names)),
             target.copies.describe(topics)
         );
-        let (copies, listed) = (target.with_address(copies)?, source.with_address(listed)?);
+        let copies = target.with_address(copies)?;
+        let listed = source.with_address(listed)?;
         positions.source = source.with_address(ours)?;
         positions.ends = source.with_address(ends(&source.cluster, &listed).await)?;
         let copies = copies.into_iter().filter(|(_, copy)| !copy.is_promoted);

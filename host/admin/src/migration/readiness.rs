@@ -223,7 +223,8 @@ impl Facts<'_> {
         self.groups.are_current(self.now)?;
         // The quiet period counts only up to the last observation.
         let at = self.topics.are_current(self.now)? + within;
-        let (written, groups) = (self.written(at), self.active_groups(at));
+        let written = self.written(at);
+        let groups = self.active_groups(at);
         let is_recent =
             |topic: &String| self.topics.intervals.get(topic).is_some_and(|one| at < one.since + RECENT);
         let writes = if written.iter().any(is_recent) {

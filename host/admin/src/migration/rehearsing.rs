@@ -13,8 +13,8 @@ const UNKNOWN: &str = "whether configs are stored as given and can be changed ba
 /// Decides which clusters need a rehearsal. A standby has had its own before the move.
 pub(super) fn foresee(config: &MigrationConfig, plan: &mut Plan) {
     let is_due = !plan.pending().is_empty() && !config.is_standby;
-    (plan.rehearses_target, plan.rehearses_source) =
-        (is_due && plan.is_direct, is_due && config.accepts_standby);
+    plan.rehearses_target = is_due && plan.is_direct;
+    plan.rehearses_source = is_due && config.accepts_standby;
     plan.unknown.extend(plan.needs_rehearsal().then(|| UNKNOWN.to_owned()));
     trials::foresee(plan);
 }
@@ -28,7 +28,8 @@ pub(super) async fn complete(config: &MigrationConfig, plan: &mut Plan) {
     plan.unknown.retain(|text| text != UNKNOWN);
     plan.unknown.extend((!is_complete).then(|| "the steps that could not be rehearsed".to_owned()));
     plan.notes.extend(notes);
-    (plan.rehearsed, plan.problems) = (Some(steps), problems);
+    plan.rehearsed = Some(steps);
+    plan.problems = problems;
     plan.dangers.extend(dangers);
     enforcement::try_denials(config, plan).await;
     trials::complete(config, plan).await;
@@ -40,8 +41,8 @@ pub(super) async fn run(config: &MigrationConfig, plan: &Plan) -> Rehearsal {
     let mut all = Rehearsal::default();
     all.is_complete = true;
     if plan.rehearses_target {
-        let (new, existing) =
-            (plan.with(&[Step::Create, Step::Replace]), plan.with(&[Step::Resume, Step::Continue]));
+        let new = plan.with(&[Step::Create, Step::Replace]);
+        let existing = plan.with(&[Step::Resume, Step::Continue]);
         all = rehearse(&plan.mirror(config, &MOVED), &new, &existing).await;
     }
     if plan.rehearses_source {

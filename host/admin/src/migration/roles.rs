@@ -180,8 +180,8 @@ pub(super) async fn find(
         .filter(|topic| selected.topics.contains(&topic.name))
         .map(|topic| (topic.name.clone(), topic))
         .collect();
-    let (ours, theirs) =
-        (copies(source, selected.topics.intersection(&listed)).await?, copies(target, there.keys()).await?);
+    let ours = copies(source, selected.topics.intersection(&listed)).await?;
+    let theirs = copies(target, there.keys()).await?;
     ensure!(
         theirs.hidden.is_empty(),
         "{} does not show the settings of {}; this user needs DescribeConfigs on them",
@@ -227,8 +227,10 @@ pub(super) async fn find(
     }
     topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
     let is_host = is_host(&first, controller).await? == Some(true);
-    let (unselected, has_records) = (&listed - &selected.topics, begun.is_some());
-    let (unmatched, warnings) = (selected.unmatched, selected.warnings);
+    let unselected = &listed - &selected.topics;
+    let has_records = begun.is_some();
+    let unmatched = selected.unmatched;
+    let warnings = selected.warnings;
     Ok(Roles { topics, unmatched, warnings, unselected, at_target, is_host, has_records, mandate })
 }
 
@@ -260,7 +262,8 @@ fn role(
     target: Option<&TopicInfo>,
     Both { source: ours, target: theirs }: Both<&Copies>,
 ) -> Role {
-    let (own, other) = (ours.direct.get(&source.name), theirs.direct.get(&source.name));
+    let own = ours.direct.get(&source.name);
+    let other = theirs.direct.get(&source.name);
     if let Some(own) = own.filter(|own| !own.is_promoted) {
         return Role::SourceIsCopy(target.is_some_and(|target| target.id == own.source_topic_id));
     } else if ours.exact.contains(&source.name) {

@@ -139,10 +139,12 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
         inherits_fence: plan.inherits_fence,
         timeout: migration.config.timeout,
     });
-    let (mut run, mut outcome) = (Run::new(migration, plan), None);
+    let mut run = Run::new(migration, plan);
+    let mut outcome = None;
     run.begin(first);
     loop {
-        let (begun, [slow, fast]) = (Instant::now(), TICKS);
+        let begun = Instant::now();
+        let [slow, fast] = TICKS;
         if let Some(action) = run.decide(&mut machine, outcome) {
             run.begin(action);
         }
@@ -203,7 +205,8 @@ impl<'a> Run<'a> {
                 Phase::Preparing => Some("the target is being prepared".to_owned()),
                 _ => machine.obstacle.as_ref().map(|obstacle| obstacle.text.clone()),
             };
-            (status.phase, status.is_fenced) = (phase, machine.is_fenced());
+            status.phase = phase;
+            status.is_fenced = machine.is_fenced();
             self.migration.status.send_replace(status);
         }
         if machine.awaits_verification() {
@@ -262,11 +265,14 @@ impl<'a> Run<'a> {
             // switch.
             Action::Hold(_) => self.observing = None,
             Action::Switch | Action::Complete | Action::Undo { .. } => {
-                (self.observing, self.inspector, self.retained) = (None, None, None)
+                self.observing = None;
+                self.inspector = None;
+                self.retained = None;
             }
             _ => {}
         }
-        let (migration, plan) = (self.migration, self.plan);
+        let migration = self.migration;
+        let plan = self.plan;
         let actions =
             Actions { migration, plan, target: Target::new(&migration.clusters.target, &self.config) };
         let done = |()| ActionResult::Outcome(Outcome::Done);
@@ -313,7 +319,8 @@ impl<'a> Run<'a> {
                 report.map(|report| Ok(ActionResult::End(Ok(Box::new(report))))).boxed()
             }
             Action::Undo { cause, unseals, lifts_fence } => {
-                let (mirror, host) = (self.mirror.take().and_then(Arc::into_inner), self.host.take());
+                let mirror = self.mirror.take().and_then(Arc::into_inner);
+                let host = self.host.take();
                 let hold = plan.cut_over.as_ref().and_then(|live| self.hold_steps.describe(live.hold_max()));
                 let undo = Undo { cause, unseals, lifts_fence, topics: self.topics(), mirror, host, hold };
                 actions.undo(undo).map(|error| Ok(ActionResult::End(Err(error)))).boxed()
@@ -322,7 +329,9 @@ impl<'a> Run<'a> {
     }
 
     fn look(&self) -> BoxFuture<'a, anyhow::Result<LastLook>> {
-        let (migration, source, positions) = (self.migration, self.source(), &self.plan.positions);
+        let migration = self.migration;
+        let source = self.source();
+        let positions = &self.plan.positions;
         let copied = self.inspector.clone().map(|inspector| Copied {
             inspector,
             snapshot: Arc::clone(&self.observers.snapshot),

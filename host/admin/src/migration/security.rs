@@ -24,8 +24,8 @@ pub(super) async fn catch_up(
     roles: &Roles,
     only_check: bool,
 ) -> (Vec<Item>, Additions) {
-    let (mut mirror, topics) =
-        (config.mirror.clone(), roles.names(|topic| choices(topic).is_some_and(|had| !had.acls)));
+    let mut mirror = config.mirror.clone();
+    let topics = roles.names(|topic| choices(topic).is_some_and(|had| !had.acls));
     mirror.acls &= !topics.is_empty();
     mirror.quotas &= roles.topics.iter().filter_map(choices).any(|had| !had.quotas);
     mirror.users = false;

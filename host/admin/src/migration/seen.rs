@@ -90,7 +90,8 @@ impl<T> Observations<T> {
         durations.sort_unstable();
         let usual = durations.get(durations.len().saturating_sub(1) / 2).copied().unwrap_or_default();
         let late = next.max(ended) + usual.saturating_mul(LATE_FACTOR) + LATE_SLACK;
-        (self.current, self.failure) = (Some(begun..late), None);
+        self.current = Some(begun..late);
+        self.failure = None;
     }
 }
 
@@ -100,7 +101,8 @@ mod tests {
 
     #[test]
     fn a_failed_or_late_look_begins_the_silence_again() {
-        let (zero, topic) = (Instant::now(), "orders".to_owned());
+        let zero = Instant::now();
+        let topic = "orders".to_owned();
         let recovered = |ms: u64, has_failed: bool, chosen: Option<u64>| {
             let mut seen = Observations::<()>::default();
             seen.record(Timing { begun: zero, ended: zero, next: zero }, [&topic].into(), &BTreeSet::new());

@@ -82,7 +82,8 @@ impl Source {
         once.client.cluster =
             Cluster::new(ClusterConfig { attempts_max: 1, ..self.client.cluster.config().clone() });
         loop {
-            let (begun, names) = (Instant::now(), Vec::from_iter(mirrored(first, &status)));
+            let begun = Instant::now();
+            let names = Vec::from_iter(mirrored(first, &status));
             let found = self.client.with_address(once.ends(Topics::Named(&names)).await);
             let timing = timing(begun, TOPIC_INTERVALS, &status);
             seen.send_modify(|seen| match found {
@@ -108,7 +109,8 @@ impl Source {
         seen: &watch::Sender<Observations<Groups>>,
     ) {
         loop {
-            let (begun, names) = (Instant::now(), mirrored(first, &status));
+            let begun = Instant::now();
+            let names = mirrored(first, &status);
             let found = self.client.with_address(self.groups(&names).await);
             let timing = timing(begun, GROUP_INTERVALS, &status);
             seen.send_modify(|seen| match found {

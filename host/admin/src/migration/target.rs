@@ -66,14 +66,18 @@ impl Target {
     async fn ask(&self, topics: &[&str], only_check: bool, notify: Notify<'_>) -> anyhow::Result<()> {
         let Some(host) = self.host.as_ref().filter(|_| !topics.is_empty()) else {
             let mut options = PromotionOptions::default();
-            (options.only_check, options.allows_missing_records, options.ignores_report) = (true, true, true);
+            options.only_check = true;
+            options.allows_missing_records = true;
+            options.ignores_report = true;
             let results =
                 self.client.with_address(self.client.copies.promoter().promote(topics, &options).await)?;
             return Ok(results.into_values().try_for_each(|result| result.map(drop))?);
         };
         let mut options = PromoteOptions::new(Selection::new(&patterns(topics.iter().copied()), &[]));
-        (options.dry_run, options.quiet) = (only_check, Duration::ZERO);
-        (options.accepted.missing_records, options.accepted.aborts) = (only_check, only_check);
+        options.dry_run = only_check;
+        options.quiet = Duration::ZERO;
+        options.accepted.missing_records = only_check;
+        options.accepted.aborts = only_check;
         let promotions = promote(host, &options, notify).await?;
         if let Some(reason) = promotions.partitions.iter().find_map(|one| one.reason.as_ref()) {
             bail!("{reason}");
@@ -89,7 +93,8 @@ impl Target {
     ) {
         let mut checked = BTreeSet::new();
         loop {
-            let (begun, Status { snapshot, phase, .. }) = (Instant::now(), status.borrow().clone());
+            let begun = Instant::now();
+            let Status { snapshot, phase, .. } = status.borrow().clone();
             let topics: BTreeSet<String> = snapshot.partitions.iter().map(|one| one.topic.clone()).collect();
             let found = timeout(RESPONSE_MAX, self.replicas(&topics)).await;
             let (replicas, mut obstacle) = match found.unwrap_or_else(|late| Err(late.into())) {
@@ -121,10 +126,8 @@ impl Target {
         let response =
             self.client.with_address(self.client.cluster.call_any("Metadata", 4, &request, |_| 0).await)?;
         let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
-        let (all, in_sync) = (
-            partitions().map(|one| one.replica_nodes.len()).sum(),
-            partitions().map(|one| one.isr_nodes.len()).sum(),
-        );
+        let all = partitions().map(|one| one.replica_nodes.len()).sum();
+        let in_sync = partitions().map(|one| one.isr_nodes.len()).sum();
         let problems = match &self.host {
             Some(host) => status_now(host).await?.problems_of(|topic| topics.contains(topic)),
             None => Vec::new(),

@@ -55,8 +55,8 @@ pub(super) struct Verification {
 impl Verified {
     /// Returns the percentage of the source's offsets that were compared.
     pub(super) fn percent(&self, snapshot: &Snapshot, verifier: &Verifier) -> u8 {
-        let (mut done, mut all) =
-            (u128::from(verifier.progress().offsets.saturating_sub(self.counted)), 0_u128);
+        let mut done = u128::from(verifier.progress().offsets.saturating_sub(self.counted));
+        let mut all = 0_u128;
         for one in &snapshot.partitions {
             let from_start =
                 |offset: i64| u128::try_from(offset.saturating_sub(one.source_start)).unwrap_or(0);
@@ -78,8 +78,9 @@ impl Verification {
     ) -> anyhow::Result<Self> {
         // No client of a gateway waits for the last round.
         let gain_min = if is_live { 2 } else { 1 };
-        let (stored, known, verified) =
-            ((Instant::now(), BTreeMap::new()), BTreeSet::new(), Verified::default());
+        let stored = (Instant::now(), BTreeMap::new());
+        let known = BTreeSet::new();
+        let verified = Verified::default();
         Ok(Self {
             incremental: incremental(mirror)?,
             copies,
@@ -106,7 +107,8 @@ impl Verification {
     ) {
         let mut last = Duration::MAX;
         loop {
-            let (begun, snapshot) = (Instant::now(), status.borrow().snapshot.clone());
+            let begun = Instant::now();
+            let snapshot = status.borrow().snapshot.clone();
             let is_caught_up = are_near();
             if let Err(error) = self.round(&snapshot).await {
                 let failure = (false, format!("{error:#}"));
@@ -224,8 +226,8 @@ impl Verification {
 
 fn incremental(mirror: &MirrorConfig) -> anyhow::Result<Incremental> {
     let mut options = Options::new(mirror.source.clone(), mirror.target.clone(), Vec::new());
-    (options.concurrency, options.bytes_per_second) =
-        (CONCURRENCY, mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get())));
+    options.concurrency = CONCURRENCY;
+    options.bytes_per_second = mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get()));
     Ok(Incremental::new(options)?)
 }
 
@@ -237,7 +239,8 @@ pub(super) async fn rest(
 ) -> anyhow::Result<()> {
     let mut due = BTreeMap::from_iter(ends.keys().map(|of| (of.clone(), verified.get(of).copied())));
     due.retain(|of, from| ends.get(of).is_some_and(|end| from.unwrap_or(0) < end.written));
-    let (mut incremental, mut patience) = (incremental(mirror)?, Patience::default());
+    let mut incremental = incremental(mirror)?;
+    let mut patience = Patience::default();
     incremental.set_promoted(ends.iter().map(|(of, end)| (of.clone(), end.written)).collect());
     while !due.is_empty() {
         let (reports, mut failure) = match incremental.verify(due.clone()).await {

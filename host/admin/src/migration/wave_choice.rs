@@ -34,7 +34,9 @@ impl WaveChoice {
             Self::Number(number) => return Choice::Number(*number),
             Self::Named(members) => members,
         };
-        let (mut applications, mut topics, mut groups) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut applications = BTreeSet::new();
+        let mut topics = BTreeSet::new();
+        let mut groups = BTreeSet::new();
         for member in members {
             match member {
                 WaveMember::Seen(name) | WaveMember::Application(name) => applications.insert(name.clone()),

@@ -89,7 +89,8 @@ impl Direct {
         unobserved: &mut BTreeSet<String>,
     ) -> anyhow::Result<()> {
         let mut options = PromotionOptions::default();
-        (options.ignores_report, options.only_check) = (true, true);
+        options.ignores_report = true;
+        options.only_check = true;
         options.allows_missing_records = rules.accepted.missing_records;
         options.allows_wrong_records = rules.accepted.wrong_records;
         options.allows_other_configs = rules.accepted.other_configs;

@@ -78,19 +78,23 @@ impl<'a> Progress<'a> {
         let open =
             topics.iter().filter(|(name, selected)| !selected.is_direct && !outcomes.contains_key(*name));
         let open = open.map(|(name, selected)| {
-            let (host, checks) = (Some(selected.host), rules.checks(selected));
+            let host = Some(selected.host);
+            let checks = rules.checks(selected);
             (
                 name.clone(),
                 Open { selected, host, due: began, checks, watched: None, patience: Patience::default() },
             )
         });
-        let (open, unobserved, shown) = (open.collect(), BTreeSet::new(), BTreeSet::new());
+        let open = open.collect();
+        let unobserved = BTreeSet::new();
+        let shown = BTreeSet::new();
         Self { rules, notify, began, open, outcomes, unobserved, shown, failure: None }
     }
 
     /// Runs until each topic has its outcome. Fails if one has none because no host answers.
     pub(super) async fn run(&mut self, hosts: &mut Hosts<'_>) -> anyhow::Result<()> {
-        let (mut flying, mut busy) = (JoinSet::<Ended>::new(), BTreeSet::new());
+        let mut flying = JoinSet::<Ended>::new();
+        let mut busy = BTreeSet::new();
         while !self.open.is_empty() {
             self.route(hosts).await;
             let idle: BTreeSet<i32> = self.open.values().filter_map(|open| open.host).collect();
@@ -147,7 +151,8 @@ impl<'a> Progress<'a> {
 
     /// Returns the request with the topics that have waited longest for a host.
     fn request(&mut self, hosts: &Hosts<'_>, node: i32) -> Option<Request> {
-        let (own, now) = (self.open.iter_mut().filter(|(_, open)| open.host == Some(node)), Instant::now());
+        let own = self.open.iter_mut().filter(|(_, open)| open.host == Some(node));
+        let now = Instant::now();
         let Some(host) = hosts.get(node) else {
             own.for_each(|(_, open)| open.host = None);
             return None;
@@ -188,7 +193,9 @@ impl<'a> Progress<'a> {
         let has_begun = matches!(self.outcomes.get(name), Some(Outcome::Runs(_)));
         let Some(open) = self.open.get_mut(name) else { return false };
         let Some(pause) = open.patience.pause() else { return false };
-        (open.host, open.due, open.watched) = (None, Instant::now() + pause, None);
+        open.host = None;
+        open.due = Instant::now() + pause;
+        open.watched = None;
         open.checks = !has_begun && self.rules.checks(open.selected);
         true
     }
@@ -244,7 +251,8 @@ impl<'a> Progress<'a> {
         };
         match self.open.get_mut(&name).zip(pause) {
             Some((open, pause)) => {
-                (open.due, open.patience) = (Instant::now() + pause, Patience::default());
+                open.due = Instant::now() + pause;
+                open.patience = Patience::default();
                 open.checks = matches!(outcome, Outcome::Waits(_)) && self.rules.checks(open.selected);
             }
             None => _ = self.open.remove(&name),

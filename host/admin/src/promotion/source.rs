@@ -45,7 +45,8 @@ pub(super) async fn compare(
             "nothing was promoted: {lacking} matches and exists at the source, but has no copy; mirror or exclude it"
         );
     }
-    let (mut exact, mut direct) = (config.clone(), config.clone());
+    let mut exact = config.clone();
+    let mut direct = config.clone();
     let mut comparing = DirectConfig::default();
     comparing.probes = false;
     direct.target_config.set_direct(comparing);
@@ -65,7 +66,8 @@ pub(super) async fn compare(
     let ordinary =
         topics.iter().filter(|(_, selected)| !selected.is_copy() && selected.undescribed.is_none());
     let shorter = shorter(&config, ordinary.map(|(name, _)| name.clone()).collect()).await?;
-    let (mut before, mut compared) = (BTreeMap::new(), Compared { shorter, ..Compared::default() });
+    let mut before = BTreeMap::new();
+    let mut compared = Compared { shorter, ..Compared::default() };
     for config in &configs {
         before.extend(ends(&dry_run(config).await?.0));
     }
@@ -111,7 +113,8 @@ async fn shorter(config: &MirrorConfig, names: Vec<String>) -> anyhow::Result<BT
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let (target, mut ours) = (Cluster::new(config.target.clone()), Ends::new());
+    let target = Cluster::new(config.target.clone());
+    let mut ours = Ends::new();
     for (partition, end) in offsets::ends(&target, &target.topics(Topics::Named(&names)).await?).await? {
         ours.entry(partition.topic).or_default().push(end.written);
     }

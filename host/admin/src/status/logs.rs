@@ -76,12 +76,16 @@ impl Search {
                 self.high = self.next.saturating_sub(1)
             }
             Some(one) if one.error_code == 0 && one.diverging_epoch.epoch >= 0 => {
-                let (epoch, end) = (one.diverging_epoch.epoch, one.diverging_epoch.end_offset);
+                let epoch = one.diverging_epoch.epoch;
+                let end = one.diverging_epoch.end_offset;
                 // For an epoch below the first one, the broker returns the requested epoch.
                 self.found = (end > one.log_start_offset).then_some((epoch, end));
                 self.low = self.next.saturating_add(1);
             }
-            _ => (self.found, self.high) = (None, -1),
+            _ => {
+                self.found = None;
+                self.high = -1;
+            }
         }
         self.next = self.low.midpoint(self.high);
     }

@@ -99,12 +99,14 @@ pub(crate) async fn survey(bootstrap: &Bootstrap, first: &Connection) -> anyhow:
     let mut copies = copies(&metadata, &recorded);
     let mut asked = JoinSet::new();
     for broker in &metadata.brokers {
-        let (id, address) = (broker.node_id.0, address_of(broker));
+        let id = broker.node_id.0;
+        let address = address_of(broker);
         let has_replica = |copy: &&CopyStatus| copy.replicas.iter().any(|replica| replica.broker == id);
         let places = copies.iter().filter(has_replica).map(|copy| {
             ((copy.topic.clone(), copy.partition), (copy.leader < 0).then_some(copy.epoch_boundary))
         });
-        let (places, security) = (places.collect(), bootstrap.security.clone());
+        let places = places.collect();
+        let security = bootstrap.security.clone();
         let cluster = (bootstrap.address.clone(), metadata.cluster_id.clone());
         asked.spawn(async move { (id, ask(id, (&address, cluster), security, places).await) });
     }
@@ -219,7 +221,8 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
     let partition = Partition { topic: HOSTS_TOPIC.to_owned(), index: 0 };
     let leader_epoch = cluster.partition(&partition, false).await?.leader_epoch;
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: RESPONSE_BYTES, read_committed: false };
-    let (mut recorded, mut place) = (BTreeMap::new(), FetchPosition { offset: 0, last_epoch: -1 });
+    let mut recorded = BTreeMap::new();
+    let mut place = FetchPosition { offset: 0, last_epoch: -1 };
     loop {
         let fetched = cluster.fetch_once(&partition, place, leader_epoch, how).await;
         let fetched = fetched.map_err(|stop| match stop {

@@ -31,7 +31,8 @@ impl<'a> RecordFile<'a> {
     pub(super) fn open(path: &'a Path) -> anyhow::Result<Self> {
         let content = || {
             if path.is_file() {
-                let (file, mut head) = (File::open(path)?, Vec::new());
+                let file = File::open(path)?;
+                let mut head = Vec::new();
                 (&file).take(8).read_to_end(&mut head)?;
                 if !head.contains(&0) {
                     return file.metadata().map(|metadata| Content::Stored(file, metadata.len()));

@@ -62,7 +62,8 @@ impl TryFrom<Written> for Data {
 
 impl Line {
     pub(super) fn of(topic: &str, partition: i32, stranded: &StrandedRecord<'_>) -> Self {
-        let (record, data) = (&stranded.record, |bytes: &[u8]| Data(bytes.to_vec()));
+        let record = &stranded.record;
+        let data = |bytes: &[u8]| Data(bytes.to_vec());
         Self {
             topic: topic.to_owned(),
             partition,

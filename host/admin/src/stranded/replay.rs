@@ -44,11 +44,14 @@ pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Re
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let producer = cluster.call_any("InitProducerId", 0, &request, |response| response.error_code).await?;
     check(producer.error_code, None).context("the cluster assigns no producer id")?;
-    let (mut written, mut rest) = (BTreeMap::<Partition, i32>::new(), records.lines()?.peekable());
+    let mut written = BTreeMap::<Partition, i32>::new();
+    let mut rest = records.lines()?.peekable();
     while let Some(first) = rest.next() {
         let (number, first) =
             first.context("the file cannot be read again; the lines before this one were written")?;
-        let (partition, mut bytes, mut batch) = (place(&first), size(&first), vec![first]);
+        let partition = place(&first);
+        let mut bytes = size(&first);
+        let mut batch = vec![first];
         let mut fits = |line: &Line| {
             bytes = bytes.saturating_add(size(line));
             (&line.topic, line.partition) == (&partition.topic, partition.index) && bytes <= BATCH_BYTES
@@ -77,7 +80,8 @@ pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Re
 /// Makes the checks of [`replay`], and returns the records that it would write.
 #[doc(hidden)]
 pub async fn check_replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Replayed>> {
-    let ((records, _), mut counts) = (open(bootstrap, file).await?, BTreeMap::<Partition, i32>::new());
+    let (records, _) = open(bootstrap, file).await?;
+    let mut counts = BTreeMap::<Partition, i32>::new();
     for line in records.lines()? {
         let count = counts.entry(place(&line?.1)).or_default();
         *count = count.saturating_add(1);
@@ -91,7 +95,8 @@ pub async fn check_replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<
 
 /// Checks all lines of a file, and the partitions that they name.
 async fn open<'a>(bootstrap: &Bootstrap, file: &'a Path) -> anyhow::Result<(RecordFile<'a>, Cluster)> {
-    let (records, mut first_lines) = (RecordFile::open(file)?, BTreeMap::new());
+    let records = RecordFile::open(file)?;
+    let mut first_lines = BTreeMap::new();
     for line in records.lines()? {
         let (number, line) = line?;
         first_lines.entry(place(&line)).or_insert(number);

@@ -62,7 +62,8 @@ impl Asked {
         };
         let set_coordinator = |node: &mut BrokerId, host: &mut StrBytes, port: &mut i32, code: &mut i16| {
             if *code == 0 && !set(*node, host, port) {
-                (*node, *code) = (BrokerId(-1), ErrorCode::CoordinatorNotAvailable.number());
+                *node = BrokerId(-1);
+                *code = ErrorCode::CoordinatorNotAvailable.number();
             }
         };
         match &mut response {

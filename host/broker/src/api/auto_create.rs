@@ -57,8 +57,8 @@ pub(super) async fn create_missing(
     let snapshot = host.catalogue.snapshot();
     let is_missing = |name: &str| snapshot.topic(name).is_none() && snapshot.may_be_auto_created(name);
     for name in creatable(Caller { host, access }, version, request, is_missing) {
-        let (host, new) =
-            (Arc::clone(host), NewTopic { name, partitions: -1, replicas: 1, values: Values::new() });
+        let host = Arc::clone(host);
+        let new = NewTopic { name, partitions: -1, replicas: 1, values: Values::new() };
         let name = new.name.clone();
         let created = super::finished(async move { host.topics.create(new, false).await }).await;
         match created {

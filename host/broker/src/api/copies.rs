@@ -62,7 +62,8 @@ pub(super) struct Copies<'a> {
 impl<'a> Copies<'a> {
     /// Reads the latest records if one of these topics looks like a copy, but is unknown to this host.
     pub(super) async fn learn(host: &Host, cluster: &'a Cluster, names: Vec<&str>) -> Self {
-        let (image, snapshot) = (cluster.member.image(), host.catalogue.snapshot());
+        let image = cluster.member.image();
+        let snapshot = host.catalogue.snapshot();
         let is_undecided = |name: &&str| {
             snapshot.topic(name).is_none()
                 && matches!(kind(cluster, &image, name), Kind::Unfinished | Kind::Similar)

@@ -49,7 +49,9 @@ pub(super) fn forward_allowed(
         ($($api:ident => $method:ident,)*) => {
             match request {
                 $(Request::$api(request) => {
-                    let (cluster, access, context) = (Arc::clone(cluster), access.clone(), context.clone());
+                    let cluster = Arc::clone(cluster);
+                    let access = access.clone();
+                    let context = context.clone();
                     let asker = Forwarder { cluster, access, version: context.head.version, context };
                     ControlFlow::Break(Box::pin(async move { asker.$method(request).await.map(Response::from) }))
                 })*
@@ -83,7 +85,8 @@ macro_rules! validated_change {
             mut request: $request,
         ) -> Result<<$request as RequestBody>::Response, ApiError> {
             let may_alter = self.access.cluster(Operation::AlterConfigs).is_ok();
-            let (mut valid, mut refused) = (Vec::new(), Vec::new());
+            let mut valid = Vec::new();
+            let mut refused = Vec::new();
             for resource in std::mem::take(&mut request.resources) {
                 if may_alter && resource.resource_type == configs::BROKER {
                     let node = resource
@@ -232,7 +235,8 @@ impl Forwarder {
         request.resources =
             names::once(request.resources, |one| (one.resource_type, one.resource_name.clone())).collect();
         request.resources.retain(|resource: &DescribeConfigsResource| {
-            let (kind, name) = (resource.resource_type, &resource.resource_name);
+            let kind = resource.resource_type;
+            let name = &resource.resource_name;
             let Err(error) = configs::check_access(&self.access, Operation::DescribeConfigs, kind, name)
             else {
                 return true;

@@ -105,10 +105,12 @@ pub(super) async fn admit(
     let prepare = |data| prepare_topic(host, access, &snapshot, common, data, &mut submissions);
     let topics = request.topic_data.into_iter().map(prepare).collect();
     submissions.submit(host).await;
-    let (host, acks) = (Arc::clone(host), common.acks);
+    let host = Arc::clone(host);
+    let acks = common.acks;
     Box::pin(async move {
         let (reply, failed_ms) = response(&host, (address, &name), acks, topics).await;
-        let (client, quotas) = (Identity::of(&context), &host.catalogue.snapshot().quotas);
+        let client = Identity::of(&context);
+        let quotas = &host.catalogue.snapshot().quotas;
         let quota_ms = host.connections.meters.wrote(quotas, client, bytes);
         throttled(reply, failed_ms.max(quota_ms))
     })
@@ -284,7 +286,8 @@ fn invalid_acks(acks: i16) -> ApiError {
 
 /// Returns the response and the throttle time after failures of the module.
 async fn response(host: &Host, client: Client<'_>, acks: i16, topics: Vec<TopicResponses>) -> (Reply, i32) {
-    let (mut module_failed, mut first_error) = (false, None);
+    let mut module_failed = false;
+    let mut first_error = None;
     let mut responses = Vec::with_capacity(topics.len());
     for TopicResponses { response, partitions } in topics {
         let mut parts = Vec::with_capacity(partitions.len());

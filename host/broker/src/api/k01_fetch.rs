@@ -255,9 +255,10 @@ fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchReque
 
 /// Returns the partitions that the request names.
 fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) -> Vec<FetchTarget> {
-    let (committed, replica) =
-        (super::is_committed(request.isolation_level), replica(host, version, request));
-    let (mut finder, mut seen) = (Finder::new(host.catalogue.snapshot(), &host.partitions), HashSet::new());
+    let committed = super::is_committed(request.isolation_level);
+    let replica = replica(host, version, request);
+    let mut finder = Finder::new(host.catalogue.snapshot(), &host.partitions);
+    let mut seen = HashSet::new();
     let mut wanted = Vec::new();
     for asked in &request.topics {
         let topic = topic_ref(version, &asked.topic, asked.topic_id);
@@ -285,8 +286,8 @@ fn wanted_by(
     request: &FetchRequest,
     session: &mut Session,
 ) -> Arc<[FetchTarget]> {
-    let (committed, replica) =
-        (super::is_committed(request.isolation_level), replica(host, version, request));
+    let committed = super::is_committed(request.isolation_level);
+    let replica = replica(host, version, request);
     let mut finder = Finder::new(host.catalogue.snapshot(), &host.partitions);
     let wanted = session.seen_mut().map(|seen| {
         let Key { topic, index } = &seen.key;

@@ -56,7 +56,8 @@ pub(super) async fn admit(
     version: i16,
     request: CreateTopicsRequest,
 ) -> ReplyFuture {
-    let (creating, creator) = (Arc::clone(&host), access.clone());
+    let creating = Arc::clone(&host);
+    let creator = access.clone();
     let made = super::finished(async move { create_all(&creating, &creator, request).await }).await;
     Box::pin(async move {
         made.map_or_else(|close| close, |made| Reply::Answer(response(&host, &access, version, made).into()))
@@ -67,7 +68,8 @@ async fn create_all(host: &Host, access: &Access, request: CreateTopicsRequest) 
     let key = |topic: &CreatableTopic| topic.name.clone();
     let repeated = Repeated::count(request.topics.iter().map(key));
     let few = check_partition_total(host, &request.topics);
-    let (mut checked, mut new) = (Vec::new(), Vec::new());
+    let mut checked = Vec::new();
+    let mut new = Vec::new();
     for topic in names::once(request.topics, key) {
         let name = topic.name.clone();
         let allowed = repeated.check(&name, "topic");

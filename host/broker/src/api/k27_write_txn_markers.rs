@@ -41,7 +41,8 @@ pub(super) async fn handle(
 ) -> WriteTxnMarkersResponse {
     let allowed = access.cluster(Operation::Alter).or_else(|_| access.cluster(Operation::ClusterAction));
     let snapshot = host.catalogue.snapshot();
-    let (mut codes, mut asked) = (Vec::new(), BTreeMap::<PartitionId, Asked>::new());
+    let mut codes = Vec::new();
+    let mut asked = BTreeMap::<PartitionId, Asked>::new();
     for marker in &request.markers {
         for topic in &marker.topics {
             for index in &topic.partition_indexes {

@@ -43,7 +43,8 @@ fn asked(request: &DescribeAclsRequest) -> Asked<'_> {
 }
 
 fn selected(host: &Host, filter: &Filter<'_>) -> Result<Vec<DescribeAclsResource>, TooLarge> {
-    let (mut size, snapshot) = (Size::new(host), host.catalogue.snapshot());
+    let mut size = Size::new(host);
+    let snapshot = host.catalogue.snapshot();
     let mut resources: Vec<DescribeAclsResource> = Vec::new();
     for acl in snapshot.acls.iter().filter(|acl| filter.selects(acl)) {
         let Acl { resource, pattern, name, entry } = acl;

@@ -68,7 +68,8 @@ fn topics(
     host: &Host,
     asked: Option<Vec<DescribableLogDirTopic>>,
 ) -> Result<Vec<DescribeLogDirsTopic>, TooLarge> {
-    let (mut size, snapshot) = (Size::new(host), host.catalogue.snapshot());
+    let mut size = Size::new(host);
+    let snapshot = host.catalogue.snapshot();
     let mut describe = |topic: &Topic, indices: Vec<u32>| {
         size.add(indices.len().saturating_add(1), topic.name.len())?;
         Ok(described(host, topic, indices))

@@ -67,7 +67,8 @@ pub(super) async fn handle(
     let repeated = Repeated::count(request.resources.iter().map(key));
     // In a cluster, each change waits for other brokers.
     let at_once = if host.cluster.is_some() { AT_ONCE_MAX } else { 1 };
-    let (mut results, validate_only) = (Vec::new(), request.validate_only);
+    let mut results = Vec::new();
+    let validate_only = request.validate_only;
     for resources in request.resources.chunks(at_once) {
         let mut changes = Vec::new();
         for resource in resources {

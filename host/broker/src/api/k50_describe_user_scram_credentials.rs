@@ -44,7 +44,8 @@ pub(super) fn handle(
     if names.is_empty() {
         names = snapshot.users.names().map(|name| (name, 1)).collect();
     }
-    let (mut size, mut results) = (Size::new(host), Vec::new());
+    let mut size = Size::new(host);
+    let mut results = Vec::new();
     for (name, times) in names {
         size.add(1, name.len())?;
         results.push(result(&snapshot.users, name, times > 1));

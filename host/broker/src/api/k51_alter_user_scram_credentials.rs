@@ -105,7 +105,8 @@ fn upsertion(asked: &ScramCredentialUpsertion) -> Result<Change, ApiError> {
     let mechanism = known(asked.mechanism)?;
     let iterations = asked.iterations;
     if !ITERATIONS.contains(&iterations) {
-        let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
+        let least = ITERATIONS.start();
+        let most = ITERATIONS.end();
         return Err(unacceptable(format!("iterations must be {least} to {most}, iterations=`{iterations}`")));
     }
     if !(1..=SALT_BYTES_MAX).contains(&asked.salt.len()) || asked.salted_password.is_empty() {

@@ -33,7 +33,8 @@ pub(super) async fn handle(
     let wanted = names::partitions(asked);
     // Limit concurrent requests, because each holds the results of some partitions while it waits for others.
     let _turn = host.connections.collecting.acquire().await;
-    let (mut size, snapshot) = (Size::new(host), host.catalogue.snapshot());
+    let mut size = Size::new(host);
+    let snapshot = host.catalogue.snapshot();
     let mut topics = Vec::with_capacity(wanted.len());
     for (name, indices) in wanted {
         let mut partitions = Vec::with_capacity(indices.len());

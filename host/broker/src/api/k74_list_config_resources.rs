@@ -41,7 +41,8 @@ pub(super) fn handle(
         if version < TYPES_FROM { kind == CLIENT_METRICS } else { asked.is_empty() || asked.contains(&kind) }
     };
     if wanted(TOPIC) {
-        let (mut size, snapshot) = (Size::new(host), host.catalogue.snapshot());
+        let mut size = Size::new(host);
+        let snapshot = host.catalogue.snapshot();
         snapshot.visible().try_for_each(|topic| size.add(1, topic.name.len()))?;
     }
     let listed = TYPES.into_iter().filter(|kind| wanted(*kind)).flat_map(|kind| resources(host, kind));

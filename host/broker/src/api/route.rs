@@ -60,7 +60,9 @@ pub(super) async fn admit(
         ControlFlow::Continue(own) => return Err(own),
         ControlFlow::Break(forwarded) => forwarded,
     };
-    let (host, access, version) = (Arc::clone(host), access.clone(), context.head.version);
+    let host = Arc::clone(host);
+    let access = access.clone();
+    let version = context.head.version;
     // The request is sent when its response is due, which limits the number of responses in memory.
     Ok(Box::pin(async move {
         let mut other = match forwarded.await {

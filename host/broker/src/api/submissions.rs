@@ -33,7 +33,8 @@ impl Submissions {
             // If the host is shutting down, the part's response says this.
             let _ = host.partitions.appender(submission.id).produce(submission).await;
         }
-        let (begun, mut attempts) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut attempts = Vec::new();
         for submission in self.with_registry {
             attempts.push((attempt(host, &submission).await, submission));
         }

@@ -116,7 +116,8 @@ fn without_effect(names: &BTreeMap<String, String>, name: &str, chosen: &str) ->
     let reader = owner(names.values(), name);
     let readers = names.iter().filter(|(_, described)| Some(described.as_str()) == reader);
     let readers = readers.map(|(held, _)| held.as_str()).collect::<Vec<_>>().join(", ");
-    let (module, rules) = (properties::MODULE, properties::RULES);
+    let module = properties::MODULE;
+    let rules = properties::RULES;
     ApiError::config(format!(
         "topic config {name} has no effect with {module}=`{chosen}`: in the same change, delete it, or set {module} to a module \
          that supports it, or add such a rule to {rules}, modules=`{readers}`"

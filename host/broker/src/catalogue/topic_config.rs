@@ -255,7 +255,8 @@ mod tests {
     #[test]
     fn only_changed_properties_are_checked_for_length_and_segment_size() {
         const THROTTLED: &str = "leader.replication.throttled.replicas";
-        let (none, longest) = (Values::new(), "1".repeat(VALUE_BYTES_MAX));
+        let none = Values::new();
+        let longest = "1".repeat(VALUE_BYTES_MAX);
         let long = values(&[(THROTTLED, &format!("{longest}1"))]);
         let error = check_lengths(ConfigChange { before: &none, after: &long }).unwrap_err();
         assert!(error.text.contains("at most 32767 bytes, length=`32768`"), "{}", error.text);

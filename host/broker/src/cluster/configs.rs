@@ -132,7 +132,8 @@ impl Cluster {
         let values = &topic.values;
         let changed = SHARED.into_iter().filter(|name| before.properties.get(*name) != values.get(*name));
         let mut changes: Changes = changed.map(|name| (name, values.get(name).map(String::as_str))).collect();
-        let (cleanup, image) = (of_cleanup(values), self.member.image());
+        let cleanup = of_cleanup(values);
+        let image = self.member.image();
         let is_outdated = has_configs_of_copies(&image, &topic.name)
             && cleanup.iter().any(|(name, value)| image.topic_setting(&topic.name, name) != *value);
         if is_outdated || cleanup != of_cleanup(&before.properties) {
@@ -173,7 +174,8 @@ impl Cluster {
         copies: &[&CopyRecord],
         validate_only: bool,
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
-        let (mut changes, mut refused) = (Vec::new(), BTreeMap::new());
+        let mut changes = Vec::new();
+        let mut refused = BTreeMap::new();
         for (copy, defaults) in copies.iter().zip(self.defaults(copies, &KEPT).await) {
             let Ok(defaults) = defaults.map_err(|error| refused.insert(copy.name.clone(), error)) else {
                 continue;

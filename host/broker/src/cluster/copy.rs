@@ -110,7 +110,8 @@ impl CopyRecord {
         let is_behind = self.epoch_boundary < earlier.epoch_boundary || self.stage() < earlier.stage();
         self.epoch_boundary = self.epoch_boundary.max(earlier.epoch_boundary);
         if self.stage() < earlier.stage() {
-            (self.version, self.promotion) = (earlier.version, earlier.promotion.clone());
+            self.version = earlier.version;
+            self.promotion = earlier.promotion.clone();
         }
         is_behind
     }

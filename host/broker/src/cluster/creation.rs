@@ -77,7 +77,8 @@ impl Cluster {
         // Before, the topics would seem to have been deleted.
         self.placement.shown(|image| created().all(|one| image.topic_by_id(one.topic_id).is_some())).await?;
         let responses: BTreeMap<_, _> = response.topics.iter().map(|one| (one.name.as_str(), one)).collect();
-        let (mut ids, mut records) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut records = Vec::new();
         for (topic, replicas) in copies {
             let completed = async {
                 let one =

@@ -92,7 +92,8 @@ impl Follower {
 
     /// Returns the partitions of this host that other brokers lead.
     fn followed(&self, image: &Image) -> ByLeader {
-        let (node, snapshot) = (self.cluster.member.node(), self.catalogue.snapshot());
+        let node = self.cluster.member.node();
+        let snapshot = self.catalogue.snapshot();
         let mut followed = ByLeader::new();
         for (topic, index, partition) in image.partitions_of(node) {
             let Some(own) = snapshot.topic_by_id(topic.id) else { continue };
@@ -130,7 +131,8 @@ impl Follower {
     ) -> Result<Option<Skipped>, ApiError> {
         let Some(boundary) = self.boundary(one) else { return Ok(skipped) };
         let is_full = self.partitions.is_disk_full();
-        let (start, diverging) = (data.log_start_offset, data.diverging_epoch);
+        let start = data.log_start_offset;
+        let diverging = data.diverging_epoch;
         let replicated = match ErrorCode::from_number(data.error_code) {
             // A truncation that fails halfway would take the partition offline.
             Some(ErrorCode::None) if diverging.end_offset >= 0 && is_full => return Ok(skipped),
@@ -145,7 +147,8 @@ impl Follower {
             Some(ErrorCode::OffsetOutOfRange) => Replicated::Restart(self.log_start(leader, one).await?),
             _ => return Err(refused(data.error_code)),
         };
-        let (id, epoch) = (one.id, one.leader_epoch);
+        let id = one.id;
+        let epoch = one.leader_epoch;
         let kept = skipped.filter(|_| matches!(replicated, Replicated::Records { .. }));
         let replicate = move |worker: &mut Worker| {
             // The response of the previous leader may have changed the log since the request.

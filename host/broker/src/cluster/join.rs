@@ -97,7 +97,8 @@ fn application<'a>(
         return Err(MembershipError::Standalone(config.data.display().to_string()));
     }
     let before = snapshot.membership.clone();
-    let (node, directory) = (config.node_id, Uuid::new_v4());
+    let node = config.node_id;
+    let directory = Uuid::new_v4();
     let membership = before.clone().unwrap_or(Membership {
         node,
         directory,
@@ -151,7 +152,8 @@ pub(crate) async fn join(
     else {
         return Ok(None);
     };
-    let (node, start) = (joining.node, joining.incarnation);
+    let node = joining.node;
+    let start = joining.incarnation;
     let member =
         if waits { Member::join_when_ready(joining, admit) } else { Member::join(joining, admit) }.await?;
     let cluster_id = member.cluster_id().to_owned();
@@ -190,7 +192,8 @@ async fn when_ready<F: Future<Output = Result<Cluster, ApiError>>>(
     join: &Join,
     open: impl Fn() -> F,
 ) -> Result<Cluster, ApiError> {
-    let (peers, mut backoff) = (Peers::new(Arc::clone(member), client(&join.security)), Backoff::default());
+    let peers = Peers::new(Arc::clone(member), client(&join.security));
+    let mut backoff = Backoff::default();
     loop {
         let opened = async {
             let factor = peers.setting("default.replication.factor").await?;

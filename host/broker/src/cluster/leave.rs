@@ -150,7 +150,8 @@ impl Cluster {
     /// Deletes the topic with the records and all protective ACLs, unless a host or a copy remains.
     async fn remove_records(&self) -> Result<(), ApiError> {
         self.placement.remove_spare(self.placement.spare()).await?;
-        let (image, own) = (self.member.image(), [self.member.node(), self.placement.spare()]);
+        let image = self.member.image();
+        let own = [self.member.node(), self.placement.spare()];
         let has_hosts = image.brokers.iter().any(|(node, broker)| broker.is_host && !own.contains(node));
         if has_hosts || image.topics().any(|topic| self.is_copy(topic.id)) {
             return Ok(());
@@ -182,7 +183,8 @@ impl Cluster {
 
     /// Cancels the moves of copies that are not complete.
     async fn keep_copies(&self) {
-        let (node, image) = (self.member.node(), self.member.image());
+        let node = self.member.node();
+        let image = self.member.image();
         let moving = image.partitions_of(node).filter(|(topic, _, partition)| {
             partition.removing.contains(&node) && self.is_for_hosts(topic.id)
         });
@@ -203,7 +205,8 @@ impl Cluster {
             image,
             copies().map(|(topic, index, partition)| (topic.name.as_str(), index, &**partition)),
         )?;
-        let (mut moves, mut only) = (Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut only = Vec::new();
         for (topic, index, partition) in copies() {
             match others(node, partition, &answering) {
                 None => only.push(format!("{}-{index}", topic.name)),

@@ -85,11 +85,13 @@ impl Cluster {
     pub(crate) async fn distribute(&self, name: &str, change: &Distribution) -> Result<Vec<i32>, ApiError> {
         self.check_records()?;
         self.refresh().await?;
-        let (mut deployed, deadline) = (self.deployed(), Instant::now() + LOAD_MAX);
+        let mut deployed = self.deployed();
+        let deadline = Instant::now() + LOAD_MAX;
         let (id, entries) = deployed.records().changing(name, change);
         self.records.write_modules(&entries).await?;
         loop {
-            let (records, image) = (deployed.records(), self.member.image());
+            let records = deployed.records();
+            let image = self.member.image();
             if records.deployments.get(name).map(|deployment| &deployment.id) != id.as_ref() {
                 return Err(ApiError::storage(
                     "another command has changed the module meanwhile: repeat this one",

@@ -50,8 +50,11 @@ struct Peer {
 
 impl Peers {
     pub(super) fn new(member: Arc<Member>, client: ClientConfig) -> Self {
-        let (listener, open, turn) = (OnceCell::new(), Mutex::default(), AtomicUsize::new(0));
-        let (for_clients, denied) = (Pool::new(client.clone()), AtomicBool::new(false));
+        let listener = OnceCell::new();
+        let open = Mutex::default();
+        let turn = AtomicUsize::new(0);
+        let for_clients = Pool::new(client.clone());
+        let denied = AtomicBool::new(false);
         Self { member, listener, for_clients, client, open, turn, denied }
     }
 
@@ -192,7 +195,8 @@ impl Peers {
         let open = self.open();
         let ranges = open.values().map(|peer| peer.connection.versions().range_of(api));
         let common = ranges.reduce(|one, other| {
-            let ((min, max), (low, high)) = (one?, other?);
+            let (min, max) = one?;
+            let (low, high) = other?;
             Some((min.max(low), max.min(high)))
         });
         common.flatten().filter(|(min, max)| min <= max)

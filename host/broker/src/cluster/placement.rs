@@ -74,7 +74,8 @@ impl Placement {
     /// # Errors
     /// The metadata does not arrive in time.
     pub(crate) async fn shown(&self, shows: impl Fn(&Image) -> bool) -> Result<(), ApiError> {
-        let (now, mut images) = (Instant::now(), self.member.images());
+        let now = Instant::now();
+        let mut images = self.member.images();
         while self.member.as_of() < now && !shows(&self.member.image()) {
             if now.elapsed() > METADATA_MAX {
                 return Err(ApiError::new(
@@ -175,7 +176,8 @@ impl Placement {
     /// Tells the controller that this host has lost these partitions. It leaves their in-sync replicas, and other brokers lead them.
     pub(crate) async fn abdicate(&self, partitions: &[PartitionId]) -> Result<(), ApiError> {
         self.assign_directory(partitions, LOST).await?;
-        let (node, ids) = (self.member.node(), || partitions.iter());
+        let node = self.member.node();
+        let ids = || partitions.iter();
         let has_left = |image: &Image, id: &PartitionId| {
             let index = usize::try_from(id.index).unwrap_or(usize::MAX);
             let partition = image.topic_by_id(id.topic).and_then(|topic| topic.partitions.get(index));

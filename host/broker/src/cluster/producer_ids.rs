@@ -60,7 +60,8 @@ impl Reserved {
 impl Cluster {
     /// Reserves the producer ids of all copies until the task is cancelled.
     pub(crate) async fn reserve_producer_ids(self: Arc<Self>, partitions: Arc<Partitions>) {
-        let (mut reported, mut images) = (false, self.member.images());
+        let mut reported = false;
+        let mut images = self.member.images();
         loop {
             // A broker that returns after a pause still has its block.
             let running = self.peers.nodes();

@@ -24,7 +24,8 @@ const CHANGES: [Operation; 4] =
 const ACLS_MAX: usize = 1_000;
 
 fn denial(topic: &str, operation: Operation) -> Acl {
-    let (name, entry) = (topic.to_owned(), Entry::denial(operation));
+    let name = topic.to_owned();
+    let entry = Entry::denial(operation);
     Acl { resource: Resource::Topic, pattern: Pattern::Literal, name, entry }
 }
 

@@ -110,7 +110,8 @@ impl CopyRecords {
     /// Follows the topic until the task is cancelled, so that this host knows what other hosts have recorded. Notifies `changed`
     /// after each change.
     pub(super) async fn follow(&self, changed: &Notify) {
-        let (mut connection, mut reported) = (None, false);
+        let mut connection = None;
+        let mut reported = false;
         loop {
             match self.at_leader(self.follow_once(&mut connection)).await {
                 Ok(false) => reported = false,
@@ -291,12 +292,15 @@ impl CopyRecords {
             return Err(refused("read", partition.error_code));
         }
         let fetched = partition.records.unwrap_or_default();
-        let ((changes, next), entries) = (parse(&fetched, offset)?, deployments::parse(&fetched));
-        let (is_changed, mut outdated) = (!changes.is_empty(), Vec::new());
+        let (changes, next) = parse(&fetched, offset)?;
+        let entries = deployments::parse(&fetched);
+        let is_changed = !changes.is_empty();
+        let mut outdated = Vec::new();
         self.known.send_modify(|known| {
             outdated = known.apply(changes);
             entries.into_iter().for_each(|entry| Arc::make_mut(&mut known.modules).apply(entry));
-            (known.topic, known.offset) = (id, next);
+            known.topic = id;
+            known.offset = next;
         });
         Ok(is_changed.then_some(outdated))
     }

@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn spare_and_removed_brokers_are_neither_hosts_nor_stock_brokers() {
-        let (spare, high) = (spare_of(100), 2_000_000_000);
+        let spare = spare_of(100);
+        let high = 2_000_000_000;
         let brokers = [(1, false), (100, true), (spare, true), (high, false), (spare_of(high), true)];
         let broker = |(node, fenced)| {
             let epoch = i64::from([spare, spare_of(high)].contains(&node));

@@ -45,7 +45,8 @@ pub(crate) fn filled_with_active(
 
 /// Returns the brokers that can get a replica: active ones first, and with alternating racks.
 fn free_brokers<'a>(image: &'a Image, replicas: &[i32]) -> Vec<(i32, &'a Broker)> {
-    let (mut counts, mut ordered) = (BTreeMap::new(), BTreeMap::new());
+    let mut counts = BTreeMap::new();
+    let mut ordered = BTreeMap::new();
     for (node, broker) in &image.brokers {
         if broker.accepts_replicas() && !replicas.contains(node) {
             let count = counts.entry(&broker.rack).or_insert(0_usize);
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn stopped_brokers_come_last_and_cordoned_ones_never() {
-        let (stock, folders) = (Broker::default, vec![Uuid::max()]);
+        let stock = Broker::default;
+        let folders = vec![Uuid::max()];
         let image = cluster([
             Broker { is_host: true, ..stock() },
             Broker { directories: folders.clone(), cordoned: folders, ..stock() },

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_bound_belongs_to_its_bucket_and_histograms_add_up() {
-        let (one, other) = (Histogram::<Own, 3>::new(&BOUNDS), Histogram::<Own, 3>::new(&BOUNDS));
+        let one = Histogram::<Own, 3>::new(&BOUNDS);
+        let other = Histogram::<Own, 3>::new(&BOUNDS);
         for value in [0, 1, 2, 10, 11, 100, 101, 5_000] {
             one.record(value);
         }

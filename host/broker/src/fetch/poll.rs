@@ -230,7 +230,8 @@ async fn read_all(wanted: &Arc<[FetchTarget]>, max_bytes: usize, sizes: &Arc<Seg
     if !ruled.iter().any(|ruled| matches!(ruled, Ok(ReadDecision::Read(_)))) {
         return ruled.into_iter().map(|ruled| ruled.and_then(nothing_to_read)).collect();
     }
-    let (shared, sizes) = (Arc::clone(wanted), Arc::clone(sizes));
+    let shared = Arc::clone(wanted);
+    let sizes = Arc::clone(sizes);
     // Read on a blocking thread, because the disk may be slow.
     let reading = tokio::task::spawn_blocking(move || read_blocking(&shared, ruled, max_bytes, &sizes));
     match reading.await {
@@ -257,7 +258,8 @@ fn read_blocking(
     max_bytes: usize,
     sizes: &SegmentSizes,
 ) -> Parts {
-    let (mut left, mut first) = (max_bytes, true);
+    let mut left = max_bytes;
+    let mut first = true;
     let mut parts = Vec::with_capacity(wanted.len());
     for (one, ruled) in wanted.iter().zip(ruled) {
         let part = match (ruled, &one.reader) {

@@ -106,7 +106,8 @@ pub(super) fn overlap(ask: PartitionFetch, records: &[u8]) -> Option<EpochAnswer
 /// Returns the largest epoch with data that is not above `epoch`, and where it ends. If all epochs are above it, returns the
 /// start of the first one, as Kafka does.
 fn epoch_end(view: &View, epoch: i32) -> EpochEnd<i32, i64> {
-    let (entries, last) = (view.epochs.entries(), view.batches_end);
+    let entries = view.epochs.entries();
+    let last = view.batches_end;
     let ends = entries.iter().skip(1).map(|next| next.start.min(last)).chain([last]);
     let mut known = entries.iter().zip(ends).filter(|(entry, end)| entry.start < *end);
     match known.clone().take_while(|(entry, _)| entry.epoch <= epoch).last() {

@@ -126,7 +126,8 @@ impl Sessions {
         if !self.cache().keep(self, id, &shared, session.size(), now) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        let (epoch, overtaken) = (session.advance(), session.overtake());
+        let epoch = session.advance();
+        let overtaken = session.overtake();
         let made = each(&mut session);
         drop(session);
         Ok(Some((Turn { session: shared, id, epoch, overtaken }, made)))
@@ -239,7 +240,8 @@ impl Cache {
         };
         let grown = size > slot.size;
         self.partitions = self.partitions.saturating_sub(slot.size).saturating_add(size);
-        (slot.size, slot.used) = (size, now);
+        slot.size = size;
+        slot.used = now;
         while grown && self.partitions > bounds.partitions_max {
             let Some(stale) = self.stale(now) else {
                 self.remove(id);

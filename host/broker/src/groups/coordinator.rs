@@ -287,15 +287,16 @@ impl Coordinator {
         self.bytes.fetch_sub(entry.bytes, Ordering::Relaxed);
         entry.bytes = bytes;
         // A group whose changes are not stored yet must remain, so that they are stored in order.
-        let (deadline, is_unused) =
-            (entry.group.deadline(), entry.group.is_unused() && !entry.group.has_changed);
+        let deadline = entry.group.deadline();
+        let is_unused = entry.group.is_unused() && !entry.group.has_changed;
         if !entry.is_gone && (deadline, is_unused) == (entry.deadline, entry.is_unused) {
             return;
         }
         let mut table = lock(&self.table);
         let before = table.timers.first().map(|(at, _)| *at);
         table.forget(id, entry);
-        (entry.deadline, entry.is_unused) = (deadline, is_unused);
+        entry.deadline = deadline;
+        entry.is_unused = is_unused;
         if entry.is_gone {
             table.groups.remove(id);
         } else {

@@ -120,7 +120,8 @@ impl Journal {
         })?;
         let cut = bytes.len().saturating_sub(found.end);
         if cut > 0 {
-            let (file, end) = (path.display(), found.end);
+            let file = path.display();
+            let end = found.end;
             tracing::warn!(cut, end, %file, "an incomplete record at the end of the offsets' journal is truncated");
             current.end = wide(end);
             current.file.set_len(current.end).map_err(failed("truncate", &path))?;

@@ -17,7 +17,8 @@ use crate::partition::PartitionView;
 
 /// Writes all metrics of a host. Does not wait for append threads, but reads some files in `/proc`.
 pub(super) fn write(monitor: &Monitor, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    let (running, counters) = (&*monitor.host, &*monitor.host.counters);
+    let running = &*monitor.host;
+    let counters = &*monitor.host.counters;
     requests(out, counters)?;
     connections(out, running)?;
     appends(out, &counters.threads)?;
@@ -35,7 +36,8 @@ fn requests(out: &mut MetricsWriter<'_>, counters: &Counters) -> fmt::Result {
     out.family(&families::REQUESTS, |series| {
         for (name, api) in apis() {
             for (place, count) in api.codes.iter().enumerate() {
-                let (error, count) = (codes::place_name(place), count.get());
+                let error = codes::place_name(place);
+                let count = count.get();
                 // Show successful requests even at 0. Error codes are too many for that.
                 if count > 0 || error == "NONE" {
                     series.number(&[name, error], count)?;

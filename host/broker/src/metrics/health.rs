@@ -29,7 +29,8 @@ pub(super) fn alive(host: &Host) -> Health {
                 "has ended; its partitions refuse writes until the host is restarted".to_owned()
             }
             Activity::Busy(work, time) if time > longest && host.counters.is_opened() => {
-                let (time, longest) = (time.as_secs_f64(), longest.as_secs_f64());
+                let time = time.as_secs_f64();
+                let longest = longest.as_secs_f64();
                 format!("has been {} for {time:.1} s, more than {longest:.1} s", doing(host, work))
             }
             Activity::Busy(..) | Activity::Idle => continue,
@@ -48,12 +49,14 @@ pub(super) fn ready(host: &Host) -> Health {
     if !host.counters.is_opened() {
         return Health::bad("starting: partitions are being opened\n".to_owned());
     }
-    let (mut text, mut count) = (String::new(), 0_usize);
+    let mut text = String::new();
+    let mut count = 0_usize;
     for partition in host.each_partition() {
         let Some(reason) = partition.offline() else { continue };
         count = count.saturating_add(1);
         if count <= LINES_MAX {
-            let (topic, index) = (&partition.topic.name, partition.index);
+            let topic = &partition.topic.name;
+            let index = partition.index;
             let _ = writeln!(text, "offline, topic=`{topic}`, partition=`{index}`: {reason}");
         }
     }

@@ -135,7 +135,8 @@ impl Worker {
 
     fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(first) = jobs.blocking_recv() {
-            let (mut requests, mut pending) = (Vec::new(), Vec::new());
+            let mut requests = Vec::new();
+            let mut pending = Vec::new();
             let mut next = Some(first);
             let mut room = GROUP_MAX;
             while let Some(job) = next {
@@ -308,7 +309,8 @@ mod tests {
         let (seen, is_answered) = std::sync::mpsc::channel();
         // The thread must not begin before all jobs are queued.
         let _waits = appender.begin(move |_| gate.recv()).await.unwrap();
-        let (mut response, also_seen) = (submit(&appender).await, seen.clone());
+        let mut response = submit(&appender).await;
+        let also_seen = seen.clone();
         appender.update(move |_| seen.send(response.try_recv().is_ok()).unwrap()).await.unwrap();
         let mut response = submit(&appender).await;
         let _called =

@@ -58,7 +58,8 @@ impl Worker {
             partition.reader().set_source_known(false);
         }
         prepared.map_err(|error| report(partition.topic(), id, &error))?;
-        let (end, waiting) = (partition.log().end(), self.waiting.entry(id).or_default());
+        let end = partition.log().end();
+        let waiting = self.waiting.entry(id).or_default();
         for one in waiting.extract_if(.., |one| one.end > end) {
             let text = "the data was removed, because the source has truncated its log";
             one.refuse(ApiError::new(ErrorCode::NotLeaderOrFollower, text));
@@ -119,7 +120,8 @@ impl Worker {
     /// Refuses requests whose time limit has passed. The data remains in the log, so a retry may find it there. Returns the moment since which the oldest request
     /// has waited.
     pub(crate) fn expire_waiting(&mut self) -> Option<Instant> {
-        let (now, oldest) = (Instant::now(), self.waiting.values().flatten().map(|one| one.since).min());
+        let now = Instant::now();
+        let oldest = self.waiting.values().flatten().map(|one| one.since).min();
         for one in
             self.waiting.values_mut().flat_map(|waiting| waiting.extract_if(.., |one| one.until <= now))
         {

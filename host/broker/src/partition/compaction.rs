@@ -57,8 +57,8 @@ async fn compact(appender: &Appender, id: PartitionId, stop: &CancellationToken)
         let stop = stop.clone();
         let work = move || {
             let inflate = |codec: Codec, payload: &[u8]| {
-                let (attributes, payload) =
-                    (Attributes::default().with_codec(codec), Bytes::copy_from_slice(payload));
+                let attributes = Attributes::default().with_codec(codec);
+                let payload = Bytes::copy_from_slice(payload);
                 verbatim_compression::inflate(attributes, payload, limit).map_err(|error| error.to_string())
             };
             let deflate = |codec, plain: &[u8]| {
@@ -94,7 +94,8 @@ impl Worker {
         if reported(partition, id, continued)? {
             return Some(pass);
         }
-        let (topic, batches) = (&partition.topic().name, pass.skipped_batches());
+        let topic = &partition.topic().name;
+        let batches = pass.skipped_batches();
         tracing::info!(
             topic,
             partition = id.index,
@@ -117,7 +118,8 @@ impl Worker {
 
 /// Returns the compaction configs of a partition.
 fn rules(partition: &LocalPartition) -> Result<Compaction, ApiError> {
-    let (values, mut rules) = (&partition.topic().values, Compaction::default());
+    let values = &partition.topic().values;
+    let mut rules = Compaction::default();
     rules.min_lag_ms = number(values, "min.compaction.lag.ms")?;
     rules.max_lag_ms = number(values, "max.compaction.lag.ms")?;
     rules.dirty_ratio = number(values, "min.cleanable.dirty.ratio")?;

@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_from_a_failed_write_until_it_has_room() {
-        let (simulated, data) = (SimDisk::default(), Path::new("/simulated"));
+        let simulated = SimDisk::default();
+        let data = Path::new("/simulated");
         let disk = Disk::new(simulated.process(), data);
         disk.create_folder(data).unwrap();
         let write = |name: &str| disk.open(&data.join(name), true).and_then(|file| fill(&*file, 1));

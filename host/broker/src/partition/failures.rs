@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_repeated_failure_is_logged_once_per_interval() {
-        let (mut logged, now) = (Logged(BTreeMap::new()), Instant::now());
+        let mut logged = Logged(BTreeMap::new());
+        let now = Instant::now();
         let of = |index| Some((PartitionId { topic: uuid::Uuid::nil(), index }, "damaged".to_owned()));
         let due = [None, None, of(0), of(1), of(0), None].map(|failure| logged.record(failure, now));
         assert_eq!(due, [Some(0), None, Some(0), Some(0), None, None]);

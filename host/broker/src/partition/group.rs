@@ -102,7 +102,8 @@ impl Taken {
 
 /// Divides requests into rounds with at most one of each partition, because a request is judged by the result of the one before.
 fn rounds(requests: Vec<Queued>) -> Vec<Vec<Queued>> {
-    let (mut rounds, mut counts) = (Vec::<Vec<Queued>>::new(), HashMap::<_, usize>::new());
+    let mut rounds = Vec::<Vec<Queued>>::new();
+    let mut counts = HashMap::<_, usize>::new();
     for request in requests {
         let earlier = counts.entry(request.0.id).or_default();
         match rounds.get_mut(*earlier) {

@@ -29,7 +29,8 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn new() -> Self {
-        let (failed_read, failed_write) = (Mutex::default(), Mutex::default());
+        let failed_read = Mutex::default();
+        let failed_write = Mutex::default();
         Self {
             failed_read,
             failed_write,

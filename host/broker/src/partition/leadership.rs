@@ -340,7 +340,8 @@ impl Leadership {
             leader_epoch: state.assignment.leader_epoch,
             partition_epoch: state.assignment.partition_epoch,
         };
-        (state.proposed, state.repeats) = (Some(isr), false);
+        state.proposed = Some(isr);
+        state.repeats = false;
         // The module is asked again when a replica returns.
         state.admitted.clear();
         Some(proposal)
@@ -380,7 +381,8 @@ impl State {
 
     /// Returns the high watermark that the known positions allow.
     fn next_high_watermark(&self, leader: i32) -> i64 {
-        let (isr, proposed) = (&self.assignment.isr, self.proposed.iter().flatten());
+        let isr = &self.assignment.isr;
+        let proposed = self.proposed.iter().flatten();
         let position = |id: &i32| {
             if *id == leader {
                 return self.own;

@@ -26,7 +26,8 @@ pub(super) fn abort_open(log: &mut Log, epoch: i32) -> Result<usize, ApplyError>
         let state = log.producer(*producer_id);
         let (producer_epoch, coordinator_epoch) =
             state.map_or((0, 0), |state| (state.producer_epoch, state.coordinator_epoch.max(0)));
-        let (producer_id, kind) = (*producer_id, ControlType::Abort);
+        let producer_id = *producer_id;
+        let kind = ControlType::Abort;
         write(log, Marker { producer_id, producer_epoch, kind, coordinator_epoch }, epoch)?;
     }
     if !open.is_empty() {
@@ -106,7 +107,8 @@ fn ends_open_transaction(log: &Log, marker: &Marker) -> Result<bool, ErrorCode> 
 }
 
 fn write(log: &mut Log, marker: Marker, epoch: i32) -> Result<(), ApplyError> {
-    let (now, position) = (now_ms(), log.position());
+    let now = now_ms();
+    let position = log.position();
     let producer = (marker.producer_id, marker.producer_epoch);
     let built = BatchBuilder::marker(position.end, producer, now, marker.kind, marker.coordinator_epoch);
     // Building and placing such a small batch cannot fail.

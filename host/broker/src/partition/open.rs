@@ -89,7 +89,8 @@ impl Worker {
     pub(super) fn close(self) {
         let together = DeferredSync::new(Arc::clone(&self.setup.io));
         for (id, partition) in self.partitions {
-            let (topic, reader) = (partition.topic().name.clone(), Arc::clone(partition.reader()));
+            let topic = partition.topic().name.clone();
+            let reader = Arc::clone(partition.reader());
             if let Err(error) = partition.into_log().close_through(Arc::new(together.clone())) {
                 tracing::error!(topic, partition = id.index, %error, "closing a partition failed; the next start recovers it");
             }
@@ -136,7 +137,8 @@ pub(crate) fn reopen(
     if recovery.clean {
         tracing::debug!(topic = topic.name, partition = id.index, end = recovery.end, "partition opened");
     } else {
-        let (scanned, cut) = (recovery.scanned_bytes, recovery.cut_bytes);
+        let scanned = recovery.scanned_bytes;
+        let cut = recovery.cut_bytes;
         tracing::info!(
             topic = topic.name,
             partition = id.index,

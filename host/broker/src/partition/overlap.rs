@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn items_wait_at_the_same_time_and_each_is_done_once() {
-        let (begun, changed) = (Mutex::new(0), Condvar::new());
+        let begun = Mutex::new(0);
+        let changed = Condvar::new();
         let items = (0..100).map(|item| (Work::Other, item));
         let results = overlap(items, &Counters::new(1).thread(0), |item| {
             *lock(&begun) += 1;

@@ -47,7 +47,8 @@ pub(super) struct Accepted {
 impl Accepted {
     /// Returns true if the request truncates the log, or declares a leader epoch or a start.
     pub(super) fn changes_facts(&self, partition: &LocalPartition) -> bool {
-        let (plan, position) = (&self.plan, partition.log().position());
+        let plan = &self.plan;
+        let position = partition.log().position();
         plan.cut().is_some()
             || !plan.entries().is_empty()
             || plan.shown_epoch() > position.shown_epoch
@@ -63,7 +64,9 @@ impl Worker {
         mut partition: LocalPartition,
         mut since: Instant,
     ) -> (Result<Accepted, Box<Outcome>>, LocalPartition) {
-        let (id, request, batches) = (submission.id, submission.request, take(&mut submission.batches));
+        let id = submission.id;
+        let request = submission.request;
+        let batches = take(&mut submission.batches);
         partition.begin_call(take(&mut submission.client));
         let first = first_of_producer(&partition, &batches);
         let is_early = first.is_some_and(|first| self.unfetched.precedes(id, &first));
@@ -177,7 +180,8 @@ impl Worker {
         self.counters.refused(refusal.reason);
         let reason = shown.unwrap_or_else(|| refusal.text.clone());
         if self.setup.warned.is_first(partition, by.stamp, refusal.reason) {
-            let (topic, index) = (&partition.topic().name, partition.policy().partition);
+            let topic = &partition.topic().name;
+            let index = partition.policy().partition;
             tracing::warn!(topic, partition = index, reason, %by, "a module refused a write");
         }
         refusal.text = format!("{}, refused by {by}", refusal.text);
@@ -208,7 +212,8 @@ impl Worker {
         error: ApiError,
     ) -> Outcome {
         self.counters.unread();
-        let (topic, index) = (&partition.topic().name, partition.policy().partition);
+        let topic = &partition.topic().name;
+        let index = partition.policy().partition;
         tracing::error!(
             topic,
             partition = index,
@@ -293,11 +298,13 @@ fn too_large(policy: &Policy, plan: &Plan, batches: &[Incoming], cap: usize) -> 
 /// Limits the range of offsets in a request (R12a). Batches that are too far apart for one segment begin new
 /// segments, and each of these costs several flushes.
 fn too_many_ranges(plan: &Plan) -> Option<Refusal> {
-    let (mut base, mut ranges) = (i64::MIN, 0);
+    let mut base = i64::MIN;
+    let mut ranges = 0;
     let scattered = plan.appends().iter().find(|placed| {
         let Some(header) = Header::read(&placed.head) else { return false };
         if header.last_offset().unwrap_or(i64::MAX).saturating_sub(base) > i64::from(i32::MAX) {
-            (base, ranges) = (header.base_offset, ranges + 1);
+            base = header.base_offset;
+            ranges = ranges + 1;
         }
         ranges > RANGES_MAX
     })?;
@@ -369,7 +376,8 @@ fn refused(partition: &LocalPartition, request: &Request, refusal: Refusal) -> O
 }
 
 fn awaits(partition: &LocalPartition, request: &Request, awaited: Awaited) -> Outcome {
-    let (error, awaited) = (ApiError::storage("a schema has not been fetched yet"), Some(Box::new(awaited)));
+    let error = ApiError::storage("a schema has not been fetched yet");
+    let awaited = Some(Box::new(awaited));
     let refused = Refused { error, batch: None, records: Vec::new(), awaited };
     Outcome { result: Err(refused), tag: tag(partition, request, None), failed: false }
 }
@@ -423,7 +431,8 @@ fn module_failed(
     failure: &Failure,
     by: Option<&JudgedBy>,
 ) -> Outcome {
-    let (topic, index) = (&partition.topic().name, partition.policy().partition);
+    let topic = &partition.topic().name;
+    let index = partition.policy().partition;
     let stamp = by.and_then(|by| by.stamp);
     // Log the intended offset of the first batch.
     let chosen = batches.first().filter(|_| partition.policy().exact);

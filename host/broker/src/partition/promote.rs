@@ -88,7 +88,8 @@ impl Worker {
         check_no_truncation(partition)?;
         partition.set_sealed(true);
         let log = partition.log_mut();
-        let (before, end) = (log.view().batches_end, log.end().max(end.unwrap_or(0)));
+        let before = log.view().batches_end;
+        let end = log.end().max(end.unwrap_or(0));
         let written = fill(log, end).and_then(|()| markers::abort_open(log, leadership.epoch()));
         let aborted = written.map_err(|error| report(partition.topic(), id, &error))?;
         if partition.log().end() > before {
@@ -140,7 +141,8 @@ fn check_no_truncation(partition: &LocalPartition) -> Result<(), ApiError> {
     let Some(to) = partition.reader().leadership().and_then(|leadership| leadership.truncation()) else {
         return Ok(());
     };
-    let (topic, index) = (&partition.topic().name, partition.policy().partition);
+    let topic = &partition.topic().name;
+    let index = partition.policy().partition;
     Err(ApiError::storage(format!(
         "the copy has yet to follow a truncation of its source, try again when its leader epoch has been raised, topic=`{topic}`, \
          partition=`{index}`, cut=`{to}`"
@@ -155,7 +157,8 @@ pub(super) fn highest_producer_id(log: &Log) -> Option<i64> {
 /// Covers the offsets from the last batch to `end` with empty batches, as Kafka's log cleaner does. Each offset keeps its epoch.
 fn fill(log: &mut Log, end: i64) -> Result<(), ApplyError> {
     let view = log.view();
-    let (mut base, mut empty) = (view.batches_end, Vec::new());
+    let mut base = view.batches_end;
+    let mut empty = Vec::new();
     while base < end {
         let later = view.epochs.entries().iter().map(|entry| entry.start).find(|start| *start > base);
         let count = i32::try_from(later.unwrap_or(end).min(end).saturating_sub(base)).unwrap_or(i32::MAX);

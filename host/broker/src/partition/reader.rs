@@ -50,7 +50,8 @@ impl Reader {
     /// Logs that stored data cannot be read. Repeated failures at the same offset are logged once.
     pub(crate) fn log_unreadable(&self, offset: i64, error: &LogError) {
         if self.health.read_failed(offset, error.to_string()) {
-            let (topic, partition) = (&self.topic.name, self.index);
+            let topic = &self.topic.name;
+            let partition = self.index;
             tracing::error!(
                 topic, partition, offset, %error,
                 "stored data cannot be read; stop the host and examine it with `verbatim log repair`"
@@ -146,7 +147,8 @@ impl Reader {
     /// log end for the current one, and the last epoch with data for the earlier ones.
     pub(crate) fn epoch_end(&self, asked: i32) -> EpochAnswer {
         let Some(leadership) = self.leadership() else { return self.log.epoch_end(asked) };
-        let (view, leader_epoch) = (self.view(), leadership.epoch());
+        let view = self.view();
+        let leader_epoch = leadership.epoch();
         // A new leader learns the high watermark from its followers. Consumers that know a later one must not take this for a
         // truncation.
         let end = view.high_watermark.max(leadership.start());

@@ -94,7 +94,9 @@ impl Refusals {
         let mut times = before.map(|before| before.times).unwrap_or_default();
         times.push(Instant::now());
         times.drain(..times.len().saturating_sub(IN_A_ROW));
-        let (module, text, topic) = (module.to_owned(), text.to_owned(), Arc::clone(topic));
+        let module = module.to_owned();
+        let text = text.to_owned();
+        let topic = Arc::clone(topic);
         state.last = Some(Last { kind, module, text, stamp, topic, times });
     }
 
@@ -118,7 +120,8 @@ pub(crate) fn problem<'a>(
     generation: impl Fn(&str) -> Option<u64>,
 ) -> Option<Last> {
     let states: Vec<State> = partitions.map(|refusals| refusals.lock().clone()).collect();
-    let (stored_at, mut of_topic) = (states.iter().filter_map(|state| state.stored_at).max(), 0_usize);
+    let stored_at = states.iter().filter_map(|state| state.stored_at).max();
+    let mut of_topic = 0_usize;
     let mut current = states
         .into_iter()
         .filter_map(|state| state.last)

@@ -130,9 +130,11 @@ fn truncate(log: &mut Log, to: i64, leader_start: i64) -> Result<(), ApplyError>
 
 /// Appends the batches of the copy without any change.
 fn store(log: &mut Log, records: &[u8], boundary: Boundary) -> Result<Option<Skipped>, ApplyError> {
-    let (mut batches, mut skipped) = (Vec::new(), None);
+    let mut batches = Vec::new();
+    let mut skipped = None;
     let end = log.view().batches_end;
-    let (mut next, mut first_epoch) = (end, None);
+    let mut next = end;
+    let mut first_epoch = None;
     for frame in frames(records) {
         let damaged = |detail: String| ApplyError::Invalid { detail };
         let batch = Batch::parse(frame.bytes()).map_err(|error| damaged(error.to_string()))?;
@@ -160,7 +162,8 @@ fn store(log: &mut Log, records: &[u8], boundary: Boundary) -> Result<Option<Ski
 
 /// Returns the end up to which this log and the leader's are equal, as Kafka's followers compute it.
 fn truncation(log: &Log, epoch: i32, end: i64) -> i64 {
-    let (entries, own_end) = (log.epochs().entries(), log.end());
+    let entries = log.epochs().entries();
+    let own_end = log.end();
     let later = entries.iter().find(|entry| entry.epoch > epoch).map_or(own_end, |entry| entry.start);
     let has_epoch = entries.iter().any(|entry| entry.epoch == epoch);
     let to = if has_epoch { later.min(end) } else { later };

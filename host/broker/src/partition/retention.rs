@@ -123,7 +123,9 @@ fn log_removed(topic: &str, id: PartitionId, removed: &Removed, retention: &Rete
                 retention.ms.unwrap_or_default()
             ),
         };
-        let (base, bytes, largest) = (segment.base, segment.bytes, segment.largest_timestamp);
+        let base = segment.base;
+        let bytes = segment.bytes;
+        let largest = segment.largest_timestamp;
         tracing::info!(
             topic,
             partition,

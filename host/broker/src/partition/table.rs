@@ -166,7 +166,9 @@ impl Partitions {
         let mut opening = Vec::new();
         for index in indices {
             let id = PartitionId { topic: topic.id, index };
-            let (topic, path, together) = (Arc::clone(topic), self.path(topic, index), together.clone());
+            let path = self.path(topic, index);
+            let topic = Arc::clone(topic);
+            let together = together.clone();
             let open = move |worker: &mut Worker| worker.open(id, &topic, &path, kind, together);
             opening.push((id, self.appender(id).begin(open).await?));
         }
@@ -193,7 +195,8 @@ impl Partitions {
         for index in indices {
             let id = PartitionId { topic: topic.id, index };
             self.table_mut().remove(&id);
-            let (path, together) = (self.path(topic, index), together.clone());
+            let path = self.path(topic, index);
+            let together = together.clone();
             let remove = move |worker: &mut Worker| worker.remove(id, &path, &together);
             removing.push((id, self.appender(id).begin(remove).await?));
         }

@@ -69,8 +69,10 @@ impl Rates {
         if self.0.is_empty() {
             return None;
         }
-        let (user, client) = (Some(Some(asked.user.to_owned())), Some(Some(asked.client.to_owned())));
-        let (default, none) = (Some(None), None);
+        let user = Some(Some(asked.user.to_owned()));
+        let client = Some(Some(asked.client.to_owned()));
+        let default = Some(None);
+        let none = None;
         [
             (&user, &client),
             (&user, &default),
@@ -170,7 +172,8 @@ mod tests {
 
     #[test]
     fn the_most_specific_quota_applies() {
-        let (alice, app) = (named("alice"), named("app"));
+        let alice = named("alice");
+        let app = named("app");
         // In the order of precedence.
         let levels = [
             (alice.clone(), app.clone(), ("alice", "app")),
@@ -182,7 +185,8 @@ mod tests {
             (None, app, ("", "app")),
             (None, Some(None), ("", "app")),
         ];
-        let (mut rates, asked) = (Rates::default(), Identity { user: "alice", client: "app" });
+        let mut rates = Rates::default();
+        let asked = Identity { user: "alice", client: "app" };
         for (rate, (user, client, (shared_user, shared_client))) in (1..).zip(levels.into_iter().rev()) {
             rates.set(&Entity { user, client }, Direction::Write, Some(rate));
             let shared = Identity { user: shared_user, client: shared_client };
@@ -196,7 +200,8 @@ mod tests {
 
     #[test]
     fn an_entity_is_removed_with_its_last_quota() {
-        let (mut rates, entity) = (Rates::default(), Entity { client: named("a"), ..Entity::default() });
+        let mut rates = Rates::default();
+        let entity = Entity { client: named("a"), ..Entity::default() };
         rates.set(&entity, Direction::Write, Some(5));
         rates.set(&entity, Direction::Read, None);
         assert_eq!(rates.len(), 1);

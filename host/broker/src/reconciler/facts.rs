@@ -150,7 +150,8 @@ impl Reconciler {
     /// Reads the facts. No change of a topic begins or ends meanwhile, and the metadata is read last: a topic that is stored but not
     /// in the metadata has therefore been deleted.
     pub(super) fn facts(&self) -> Facts {
-        let (cluster, member) = (&self.cluster, &self.cluster.member);
+        let cluster = &self.cluster;
+        let member = &self.cluster.member;
         let is_current = member.is_current();
         let (changing, catalogue, stored, records, as_of, image) = self.topics.locks.frozen(|changing| {
             let catalogue = self.catalogue.snapshot();

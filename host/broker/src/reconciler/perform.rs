@@ -50,7 +50,8 @@ impl Reconciler {
     /// Performs actions of one kind.
     async fn run_step(&self, facts: &Facts, actions: &[Action]) -> Result<Failures, ApiError> {
         let Some(first) = actions.first() else { return Ok(Failures::new()) };
-        let (cluster, topics) = (&*self.cluster, &self.topics);
+        let cluster = &*self.cluster;
+        let topics = &self.topics;
         match &first.step {
             Step::Assign(_) => return self.assign_roles(actions).await,
             Step::Adopt => return Ok(self.adopt(facts, actions).await),

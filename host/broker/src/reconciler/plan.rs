@@ -111,7 +111,8 @@ impl<'a> Planner<'a> {
     }
 
     fn protect(&mut self, copy: &CopyRecord) {
-        let (image, name) = (&self.facts.image, &self.topic.name);
+        let image = &self.facts.image;
+        let name = &self.topic.name;
         if self.replicas.is_empty() || !copy.is_for_hosts() {
             return;
         }
@@ -126,7 +127,9 @@ impl<'a> Planner<'a> {
     }
 
     fn promote(&mut self, copy: &CopyRecord) {
-        let (node, image, topic) = (self.facts.node, &*self.facts.image, self.topic);
+        let node = self.facts.node;
+        let image = &*self.facts.image;
+        let topic = self.topic;
         let is_stored = !self.replicas.is_empty();
         match (Promoted { node, image, topic, copy, min_insync: self.min_insync(), is_stored }).next() {
             None => {}
@@ -148,7 +151,8 @@ fn lacks_protection(facts: &Facts, topic: &str) -> bool {
 
 /// Returns the steps that concern no single topic.
 fn cluster_steps(facts: &Facts) -> Vec<Step> {
-    let (image, mut steps) = (&*facts.image, Vec::new());
+    let image = &*facts.image;
+    let mut steps = Vec::new();
     let has_failed = facts.stored.iter().any(|(id, stored)| {
         let partitions = image.topic_by_id(*id).into_iter().flat_map(|topic| &topic.partitions);
         let mut led = partitions.zip(&stored.replicas).filter(|(one, _)| one.leader == facts.node);

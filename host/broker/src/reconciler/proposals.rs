@@ -65,7 +65,8 @@ impl Reconciler {
         let mut asked = Vec::new();
         for (id, leadership) in led {
             for (replica, end) in leadership.candidates() {
-                let (id, node) = (*id, replica.id);
+                let id = *id;
+                let node = replica.id;
                 let may_join = move |worker: &mut Worker| worker.may_join(id, &replica, end);
                 asked.push((node, leadership, self.partitions.appender(id).begin(may_join).await?));
             }

@@ -61,7 +61,8 @@ impl Schedule {
     /// Returns the batches that start now. A topic's actions are in the order of their urgency.
     pub(super) fn start(&mut self, actions: Vec<Action>, now: Instant) -> Vec<Batch> {
         self.now = now;
-        let (mut order, mut planned) = (Vec::new(), BTreeMap::<(Uuid, Kind), Vec<Action>>::new());
+        let mut order = Vec::new();
+        let mut planned = BTreeMap::<(Uuid, Kind), Vec<Action>>::new();
         for action in actions {
             let key = (action.topic, action.kind());
             planned
@@ -110,7 +111,8 @@ impl Schedule {
             return None;
         }
         topics.sort_by_cached_key(|actions| actions.iter().map(Action::raises).fold(0, i32::saturating_add));
-        let (mut batch, mut raises) = (Batch { kind, actions: Vec::new() }, 0_i32);
+        let mut batch = Batch { kind, actions: Vec::new() };
+        let mut raises = 0_i32;
         for actions in topics {
             let Some(topic) = actions.first().filter(|_| raises < RAISES_MAX).map(|first| first.topic) else {
                 break;
@@ -139,7 +141,8 @@ impl Schedule {
         if pause.is_none() && !is_background {
             self.active = self.now;
         }
-        let (pause, failure) = (pause.unwrap_or(PAUSES.0), last.and_then(|last| last.failure));
+        let pause = pause.unwrap_or(PAUSES.0);
+        let failure = last.and_then(|last| last.failure);
         self.attempts.insert((topic, kind), Attempt { actions, pause, until: None, failure });
     }
 
@@ -162,7 +165,8 @@ impl Schedule {
     /// Ends all pauses, because a broker has started or stopped.
     pub(super) fn hurry(&mut self) {
         for attempt in self.attempts.values_mut() {
-            (attempt.pause, attempt.until) = (PAUSES.0, attempt.until.min(Some(self.now)));
+            attempt.pause = PAUSES.0;
+            attempt.until = attempt.until.min(Some(self.now));
         }
     }
 

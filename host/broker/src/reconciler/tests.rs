@@ -129,7 +129,8 @@ fn action(topic: u128, index: usize, step: Step) -> Action {
 fn a_step_that_hangs_holds_up_neither_other_topics_nor_roles() {
     let now = Instant::now();
     let mut schedule = Schedule::new(now);
-    let (slow, next) = (action(1, 0, Step::Lead), action(1, 0, Step::Reassign(None)));
+    let slow = action(1, 0, Step::Lead);
+    let next = action(1, 0, Step::Reassign(None));
     assert_eq!(schedule.start(vec![slow.clone()], now).len(), 1);
     let others = [action(1, 0, Step::Assign(None)), action(2, 0, Step::Lead)];
     let started = schedule.start([&[slow, next], &others[..]].concat(), now);
@@ -138,8 +139,11 @@ fn a_step_that_hangs_holds_up_neither_other_topics_nor_roles() {
 
 #[test]
 fn a_step_without_effect_pauses_and_is_logged_once() {
-    let (mut now, plan) = (Instant::now(), || vec![action(1, 0, Step::DeleteUnfinished)]);
-    let (mut schedule, mut pauses, mut logged) = (Schedule::new(now), Vec::new(), 0);
+    let mut now = Instant::now();
+    let plan = || vec![action(1, 0, Step::DeleteUnfinished)];
+    let mut schedule = Schedule::new(now);
+    let mut pauses = Vec::new();
+    let mut logged = 0;
     for _ in 0..3 {
         let batch = schedule.start(plan(), now).pop().unwrap();
         let failures = Failures::from([(Uuid::from_u128(1), ApiError::policy("disabled"))]);

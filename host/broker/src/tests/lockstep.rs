@@ -169,10 +169,11 @@ fn a_host_has_no_flaw_of_the_model() {
         let (_, run) = check(&case.scene, STATES_MAX).failure.unwrap();
         let sound = Scene { flaws: &[], ..case.scene };
         repeat(&sound, &run).unwrap_or_else(|difference| panic!("{:?}, {difference}", case.scene.flaws));
-        let (scene, mut random) = (&case.scene, Random::new(1));
+        let scene = &case.scene;
+        let mut random = Random::new(1);
         // The system may be stuck before anything has happened, or a stock broker may have the flaw too.
-        let (late, steps) =
-            (Scene { flaws: scene.flaws, ..LATE_FOLLOWER }, trace::parse(LATE_FOLLOWER_STEPS));
+        let late = Scene { flaws: scene.flaws, ..LATE_FOLLOWER };
+        let steps = trace::parse(LATE_FOLLOWER_STEPS);
         let differs = repeat(scene, &run).is_err()
             || (0..WALKS).any(|_| walk(&mut Pair::new(scene), &mut random).is_err())
             || repeat(&late, &steps.unwrap()).is_err();
@@ -186,7 +187,8 @@ fn a_host_behaves_like_the_model() {
     let default = if soaks { RandomState::new().hash_one(WALKS) } else { SEED };
     let seed = std::env::var(SEED_VARIABLE).map_or(default, |text| text.parse().unwrap());
     println!("{SEED_VARIABLE}={seed}");
-    let (mut random, mut happened) = (Random::new(seed), 0);
+    let mut random = Random::new(seed);
+    let mut happened = 0;
     for (scene, steps) in [
         (&LATE_FOLLOWER, LATE_FOLLOWER_STEPS),
         (&LOSS, LOSS_STEPS),

@@ -21,7 +21,8 @@ const LOCK_MAX: Duration = Duration::from_secs(5);
 impl Topics {
     /// Locks the topics of a request. A topic whose other change takes long is refused, so that the rest can continue.
     pub(super) async fn lock_all(&self, names: Vec<&str>) -> Vec<Result<Locked<'_>, ApiError>> {
-        let (deadline, mut all) = (Instant::now() + LOCK_MAX, Vec::new());
+        let deadline = Instant::now() + LOCK_MAX;
+        let mut all = Vec::new();
         for name in names {
             all.push(tokio::time::timeout_at(deadline, self.locks.lock(name)).await.map_err(|_| {
                 let text = format!("another change of the topic is in progress, try again, topic=`{name}`");
@@ -39,10 +40,13 @@ impl Topics {
         validate_only: bool,
     ) -> Vec<Result<Topic, ApiError>> {
         let locks = self.lock_all(new.iter().map(|new| new.name.as_str()).collect()).await;
-        let (mut draft, mut copies) = (Snapshot::clone(&self.catalogue.snapshot()), Vec::new());
-        let (mut results, mut asked) = (Vec::new(), Vec::new());
+        let mut draft = Snapshot::clone(&self.catalogue.snapshot());
+        let mut copies = Vec::new();
+        let mut results = Vec::new();
+        let mut asked = Vec::new();
         for (new, lock) in new.into_iter().zip(&locks) {
-            let (replicas, values) = (new.replicas, new.values.clone());
+            let replicas = new.replicas;
+            let values = new.values.clone();
             let prepared = match lock.as_ref().map_err(Clone::clone).and_then(|_| self.check_room(cluster)) {
                 Ok(()) => self.prepare(&draft, new, validate_only).await,
                 Err(error) => Err(error),

@@ -46,7 +46,8 @@ impl ModuleUsage {
         edit: impl FnOnce(&mut BTreeMap<String, String>) -> Result<(), String> + Send + 'static,
         validate_only: bool,
     ) -> Result<(), String> {
-        let (name, edit) = (topic.to_owned(), |values: &mut Values| edit(values).map_err(ApiError::config));
+        let name = topic.to_owned();
+        let edit = |values: &mut Values| edit(values).map_err(ApiError::config);
         self.wait_for(&|| true, |topics| async move {
             let change = Change { topic: &name, by_mirror: false, validate_only };
             match topics.catalogue.snapshot().topic(&name) {
@@ -127,7 +128,8 @@ impl ModuleUsage {
         work: impl FnOnce(Arc<Topics>) -> F,
     ) -> Result<T, String> {
         let topics = self.host.upgrade().ok_or(STOPPED)?;
-        let (runtime, (done, result)) = (topics.runtime.clone(), mpsc::channel());
+        let runtime = topics.runtime.clone();
+        let (done, result) = mpsc::channel();
         let work = work(topics);
         runtime.spawn(async move { done.send(work.await).is_ok() });
         while is_wanted() {

@@ -72,7 +72,8 @@ impl Mirrors {
 
     /// Returns the mirrors that have recently written to these topics, each with the number of topics.
     pub(crate) fn of(&self, topics: impl Iterator<Item = Uuid>) -> BTreeMap<MirrorClient, usize> {
-        let (all, mut found) = (self.lock(), BTreeMap::new());
+        let all = self.lock();
+        let mut found = BTreeMap::new();
         for (mirror, last) in topics.filter_map(|topic| all.get(&topic)).flatten() {
             if last.elapsed() < LATELY {
                 let count: &mut usize = found.entry(mirror.clone()).or_default();
@@ -95,7 +96,9 @@ mod tests {
 
     #[test]
     fn a_stall_explains_only_the_silence_that_began_with_it() {
-        let (mirrors, began, seconds) = (Mirrors::default(), Instant::now(), Duration::from_secs);
+        let mirrors = Mirrors::default();
+        let began = Instant::now();
+        let seconds = Duration::from_secs;
         mirrors.waits(began, began + Duration::from_millis(10));
         assert!(!mirrors.may_be_stalled(Duration::ZERO, began + seconds(1)));
         (1..=8).for_each(|second| mirrors.waits(began, began + seconds(second)));
@@ -105,7 +108,8 @@ mod tests {
 
     #[test]
     fn the_number_of_mirrors_per_topic_is_limited() {
-        let (mirrors, address) = (Mirrors::default(), IpAddr::from(Ipv4Addr::LOCALHOST));
+        let mirrors = Mirrors::default();
+        let address = IpAddr::from(Ipv4Addr::LOCALHOST);
         let topics = [1, 2, 3].map(Uuid::from_u128);
         for topic in topics.iter().take(2) {
             mirrors.wrote(*topic, (address, "a"));

@@ -94,7 +94,8 @@ impl ModuleUsage {
     #[must_use]
     pub fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
         let Some(topics) = self.host.upgrade() else { return Vec::new() };
-        let (chosen, names) = (self.chosen(module), topics.judges.names());
+        let chosen = self.chosen(module);
+        let names = topics.judges.names();
         let keys = |topic: &Arc<Topic>| TopicKeys {
             topic: topic.name.clone(),
             read: module_keys::read(&topic.values, &names, described),

@@ -33,7 +33,8 @@ impl Topics {
 
 /// Checks a change of a topic's modules and their keys for a host that has these modules. The modules are not asked.
 pub(super) fn check_selection(judges: &dyn Judges, topic: &Topic, values: &Values) -> Result<(), ApiError> {
-    let (names, change) = (judges.names(), ConfigChange { before: &topic.values, after: values });
+    let names = judges.names();
+    let change = ConfigChange { before: &topic.values, after: values };
     module_keys::check_change(&names, change, &topic.known_inactive_keys(&names), false)?;
     topic_config::check_lengths(change)?;
     check_selected(judges, &topic.config, &TopicConfig::read(values)?)
@@ -57,7 +58,8 @@ pub(crate) fn check_module(judges: &dyn Judges, config: &TopicConfig) -> Result<
 }
 
 fn check_admission(judges: &dyn Judges, config: &TopicConfig) -> Result<(), ApiError> {
-    let (name, property) = (&config.module, properties::MODULE);
+    let name = &config.module;
+    let property = properties::MODULE;
     let text = if !judges.knows(name) {
         format!("topic config {property} must name a module that is loaded on this host, value=`{name}`")
     } else if judges.is_rule(name) {
@@ -66,7 +68,8 @@ fn check_admission(judges: &dyn Judges, config: &TopicConfig) -> Result<(), ApiE
             properties::RULES
         )
     } else if !judges.judges(name, config.exact) {
-        let (mode, exact) = (if config.exact { "exact" } else { "normal" }, properties::EXACT);
+        let mode = if config.exact { "exact" } else { "normal" };
+        let exact = properties::EXACT;
         format!(
             "topic config {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
             config.exact

@@ -139,7 +139,9 @@ async fn topics_are_described_page_by_page() {
     }
     let of = |name: &str, indices: &[i32]| (name.to_owned(), 0, indices.to_vec());
     let at = |name: &str, index| Some((name.to_owned(), index));
-    let (a, b, c) = (of("a", &[0, 1, 2]), of("b", &[0]), of("c", &[0, 1]));
+    let a = of("a", &[0, 1, 2]);
+    let b = of("b", &[0]);
+    let c = of("c", &[0, 1]);
     assert_eq!(page(&host, &[], 2_000, None).await, (vec![a.clone(), b.clone(), c.clone()], None));
     assert_eq!(page(&host, &[], 2, None).await, (vec![of("a", &[0, 1])], at("a", 2)));
     let second = (vec![of("a", &[2]), b.clone()], at("c", 0));

@@ -52,7 +52,8 @@ async fn r26a_an_invalid_tag_is_refused() {
 async fn the_tag_of_the_response_contains_the_position() {
     let host = Host::start().await;
     host.exact("copy", &[]).await;
-    let (near, far) = (batch(100, 5, &["a", "b"]), batch(5_000_000_000, 7, &["c"]));
+    let near = batch(100, 5, &["a", "b"]);
+    let far = batch(5_000_000_000, 7, &["c"]);
     let position = host.write("copy", &near, &order((0, -1), (102, 6))).await;
     assert_eq!(position, AnswerTag { end: 102, shown_epoch: 6, last_epoch: 5, diverged: None });
     let position = host.write("copy", &far, &order((102, 5), (5_000_000_001, 7))).await;

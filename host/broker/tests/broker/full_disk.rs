@@ -93,7 +93,9 @@ struct Ran {
 async fn run(operation: u64, hint: &str, fail: impl FnOnce(&SimDisk)) -> Ran {
     let disk = SimDisk::new(operation);
     let mut host = Host::on(disk.process()).await;
-    let (mut day, mut failed, mut restarted) = (Day::default(), false, false);
+    let mut day = Day::default();
+    let mut failed = false;
+    let mut restarted = false;
     let from = disk.operations() + operation;
     fail(&disk);
     for step in Step::ALL {

@@ -21,7 +21,8 @@ fn every_api_has_a_file_that_documents_its_versions() {
         );
         let text = std::fs::read_to_string(folder().join(file)).unwrap();
         let head = text.lines().next().unwrap_or_default();
-        let (min, max) = (api.min, api.max);
+        let min = api.min;
+        let max = api.max;
         let ranges = if min == max {
             vec![format!(", v{min}")]
         } else {

@@ -116,8 +116,10 @@ async fn an_id_never_deletes_a_later_topic_of_the_same_name() {
     let id = host.metadata("t").await.topic_id;
     // Changes are serialized in the order of their arrival, and this one takes long enough for the others to
     // arrive.
-    let (slow, first, second, third) =
-        (host.connect().await, host.connect().await, host.connect().await, host.connect().await);
+    let slow = host.connect().await;
+    let first = host.connect().await;
+    let second = host.connect().await;
+    let third = host.connect().await;
     let slow = slow.submit(7, &create("wide", 300)).await.unwrap();
     tokio::time::sleep(Duration::from_millis(20)).await;
     let deleted = first.submit(6, &delete(Some("t"), uuid::Uuid::nil())).await.unwrap();
@@ -303,7 +305,8 @@ async fn writers_and_readers_survive_deletion_and_creation_under_the_same_name()
     host.create("t", 2, &[]).await;
     let mut busy = Vec::new();
     for _ in 0..3 {
-        let (writer, reader) = (host.connect().await, host.connect().await);
+        let writer = host.connect().await;
+        let reader = host.connect().await;
         busy.push(tokio::spawn(async move {
             let mut codes = Vec::new();
             for _ in 0..200 {

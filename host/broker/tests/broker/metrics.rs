@@ -93,7 +93,8 @@ async fn writes_and_refusals_are_counted_exactly() {
     let host = Host::with_all(Arc::new(DiskIo), judges, listening).await;
     host.create("plain", 2, &[]).await;
     host.exact("copy", &[]).await;
-    let (plain, copy) = (batch(0, 0, &["a", "b"]), batch(10, 3, &["c"]));
+    let plain = batch(0, 0, &["a", "b"]);
+    let copy = batch(10, 3, &["c"]);
     assert_eq!(host.produce("plain", &plain, None).await.error_code, 0);
     host.write("copy", &copy, &order((0, -1), (15, 3))).await;
     assert_eq!(host.produce("plain", &batch(5, 0, &["a"]), None).await.error_code, 87);
@@ -147,7 +148,8 @@ async fn partitions_are_shown_with_their_positions() {
     let host = Host::with_config(listening).await;
     host.create("plain", 2, &[]).await;
     host.exact("copy", &[]).await;
-    let (plain, copy) = (batch(0, 0, &["a", "b"]), batch(10, 3, &["c"]));
+    let plain = batch(0, 0, &["a", "b"]);
+    let copy = batch(10, 3, &["c"]);
     assert_eq!(host.produce("plain", &plain, None).await.error_code, 0);
     host.write("copy", &copy, &order((0, -1), (15, 3))).await;
     let text = scrape(&host).await;
@@ -197,7 +199,8 @@ async fn bytes_of_requests_and_answers_are_counted_to_the_byte() {
     raw.read_exact(&mut length).await.unwrap();
     let mut response = vec![0; usize::try_from(u32::from_be_bytes(length)).unwrap()];
     raw.read_exact(&mut response).await.unwrap();
-    let (received, sent) = (bytes("received", "ApiVersions"), bytes("sent", "ApiVersions"));
+    let received = bytes("received", "ApiVersions");
+    let sent = bytes("sent", "ApiVersions");
     let grew = |text: &Text, series: &str| text.of(series) - before.of(series);
     let now = settled(&host, |now| grew(now, &sent) > 0.0).await;
     assert_eq!(

@@ -166,7 +166,8 @@ async fn a_key_with_the_configured_module_name_is_refused_with_a_hint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_the_module_refuses_cannot_be_set() {
     let host = host().await;
-    let (number, mistyped) = ("words.of-mine.number", "words.of-mine.mistyped");
+    let number = "words.of-mine.number";
+    let mistyped = "words.of-mine.mistyped";
     assert_eq!(host.create("t", 1, &[(number, "1"), ("words.of-mine.a", "1")]).await, (0, String::new()));
     for (name, value) in [(number, "one"), (number, ""), (mistyped, "1")] {
         let (code, reply) = host.create("n", 1, &[("words.of-mine.a", "1"), (name, value)]).await;
@@ -186,7 +187,8 @@ async fn keys_that_the_module_refuses_cannot_be_set() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_keys_can_always_be_removed() {
     let host = Host::with(Arc::new(NativeJudges(Asked { takes_any_key: true }))).await;
-    let (number, mistyped) = ("words.of-mine.number", "words.of-mine.mistyped");
+    let number = "words.of-mine.number";
+    let mistyped = "words.of-mine.mistyped";
     let wrong = [(number, "one"), (mistyped, "1"), ("words.of-mine.a", "1")];
     assert_eq!(host.create("t", 1, &wrong).await, (0, String::new()));
     let (folder, _) = host.stop().await;
@@ -204,8 +206,10 @@ async fn refused_keys_can_always_be_removed() {
 async fn the_limits_for_module_keys_are_reported() {
     let host = host().await;
     let key = |len: usize| format!("words.of-mine.{}", "k".repeat(len - "words.of-mine.".len()));
-    let (longest, too_long) = (key(255), key(256));
-    let (large, too_large) = ("v".repeat(32_767), "v".repeat(32_768));
+    let longest = key(255);
+    let too_long = key(256);
+    let large = "v".repeat(32_767);
+    let too_large = "v".repeat(32_768);
     assert_eq!(host.create("t", 1, &[(&longest, &large)]).await, (0, String::new()));
     let row = &host.describe("t").await[&longest];
     assert_eq!((row.0.as_str(), row.1), (large.as_str(), 1));
@@ -317,7 +321,8 @@ impl Judges for Both {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_only_has_keys_that_its_module_supports() {
     let host = Host::with(Arc::new(Both(NativeJudges(ASKED), NativeJudges(ExactMirroring)))).await;
-    let (key, module) = ("words.of-mine.a", "produce.module");
+    let key = "words.of-mine.a";
+    let module = "produce.module";
     let is_refused = |(code, reply): (i16, String)| {
         assert_eq!(code, 40, "{reply}");
         for part in [key, "has no effect with produce.module=`exact-mirroring`", "modules=`mine`"] {

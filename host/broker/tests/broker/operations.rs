@@ -90,9 +90,11 @@ fn error_codes_are_documented_as_they_are() {
 }
 
 fn api_row(api: &verbatim_protocol::Api) -> String {
-    let (name, number) = (api.key.name(), api.key.number());
+    let name = api.key.name();
+    let number = api.key.number();
     let not_supported = heads::not_supported(number);
-    let (min, max) = (api.advertised_min, api.max);
+    let min = api.advertised_min;
+    let max = api.max;
     let versions = if min == max { format!("{min}") } else { format!("{min}-{max}") };
     format!("| {name} ({number}) | {versions} | {not_supported} |")
 }
@@ -119,13 +121,16 @@ fn property_row(property: &Property) -> String {
         Change::RemoveOnly => "remove",
     };
     let acted_on = if property.acted_on { "yes" } else { "no" };
-    let (name, kind, doc) = (property.name, property.type_name(), property.doc);
+    let name = property.name;
+    let kind = property.type_name();
+    let doc = property.doc;
     format!("| `{name}` | {kind}: {} | {default} | {acted_on} | {change} | {doc} |", property.expectation())
 }
 
 fn metric_row(family: &Family) -> String {
     let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
-    let (unit, labels) = (or_dash(family.unit().to_owned()), or_dash(family.labels.join(", ")));
+    let unit = or_dash(family.unit().to_owned());
+    let labels = or_dash(family.labels.join(", "));
     format!("| `{}` | {} | {unit} | {labels} | {} |", family.name, family.kind.name(), family.help)
 }
 

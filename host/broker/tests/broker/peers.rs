@@ -26,7 +26,8 @@ struct Good {
 impl Good {
     async fn start(host: &Host) -> Self {
         host.create("good", 1, &[]).await;
-        let (client, stop) = (host.connect().await, Arc::new(AtomicBool::new(false)));
+        let client = host.connect().await;
+        let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let running = tokio::spawn(async move {
             let mut offset = 0;

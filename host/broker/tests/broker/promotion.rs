@@ -81,7 +81,8 @@ async fn a_mirrored_producer_with_this_hosts_prefix_prevents_a_promotion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_without_remaining_leader_epochs_is_not_promoted() {
     let host = Host::start().await;
-    let (last, spare) = (i32::MAX - 1, i32::MAX - (1 << 20));
+    let last = i32::MAX - 1;
+    let spare = i32::MAX - (1 << 20);
     for (name, epoch) in [("last", last), ("near", spare + 1), ("far", spare)] {
         host.exact(name, &[]).await;
         host.write(name, &batch(5, epoch, &["a"]), &order((0, -1), (6, epoch))).await;
@@ -118,7 +119,8 @@ async fn an_empty_copy_can_be_promoted_in_all_its_partitions() {
 async fn a_promotion_under_load_keeps_acknowledged_data() {
     let host = Host::start().await;
     host.exact("copy", &[]).await;
-    let (mirror, plain) = (host.connect().await, host.connect().await);
+    let mirror = host.connect().await;
+    let plain = host.connect().await;
     let exact = tokio::spawn(async move {
         for offset in 0_i64.. {
             let epoch = if offset == 0 { -1 } else { 4 };
@@ -148,7 +150,8 @@ async fn a_promotion_under_load_keeps_acknowledged_data() {
     });
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     assert_eq!(host.alter("copy", &REMOVED, false).await, (0, String::new()));
-    let ((acknowledged, code), first) = (exact.await.unwrap(), normal.await.unwrap());
+    let (acknowledged, code) = exact.await.unwrap();
+    let first = normal.await.unwrap();
     assert!([6, 44].contains(&code), "{code}");
     assert_eq!(first, acknowledged);
     assert_eq!(host.epoch_end("copy", 4, -1).await, (0, 4, acknowledged));

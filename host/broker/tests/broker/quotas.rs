@@ -48,7 +48,8 @@ async fn describe(host: &Host, parts: &[(&str, i8, Option<&str>)], strict: bool)
     let Some(entries) = response.entries else { return Err(response.error_code) };
     let shown = entries.into_iter().map(|mut entry| {
         let rate = |key| entry.values.iter().find(|one| &*one.key == key).map(|one| one.value);
-        let (write, read) = (rate(WRITE), rate(READ));
+        let write = rate(WRITE);
+        let read = rate(READ);
         assert_eq!((entry.entity.len(), &*entry.entity[0].entity_type), (1, "client-id"));
         (entry.entity.remove(0).entity_name.map(|name| name.to_string()), write, read)
     });
@@ -169,7 +170,8 @@ async fn write(client: &Connection, value: &str) -> i32 {
 async fn clients_over_their_write_quota_have_to_wait() {
     let host = Host::start().await;
     host.create("t", 1, &[]).await;
-    let (busy, other) = (named(&host, "busy").await, named(&host, "other").await);
+    let busy = named(&host, "busy").await;
+    let other = named(&host, "other").await;
     let value = "x".repeat(12_000);
     assert_eq!(write(&busy, &value).await, 0);
     assert_eq!(set(&host, &[("client-id", Some("busy"))], &[(WRITE, Some(1_000.0))]).await.0, 0);

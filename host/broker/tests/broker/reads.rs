@@ -9,7 +9,8 @@ use crate::support::{Fetch, Host, TIME_MS, batch, builder, order};
 /// Creates an exact topic with offsets 100 to 102 under epoch 5, and 110 and 111 under epoch 7.
 async fn two_epochs(host: &Host) -> (Vec<u8>, Vec<u8>) {
     host.exact("copy", &[]).await;
-    let (old, new) = (batch(100, 5, &["a", "b", "c"]), batch(110, 7, &["d", "e"]));
+    let old = batch(100, 5, &["a", "b", "c"]);
+    let new = batch(110, 7, &["d", "e"]);
     host.write("copy", &old, &order((0, -1), (103, 5))).await;
     host.write("copy", &new, &order((103, 5), (112, 7))).await;
     (old, new)

@@ -135,10 +135,12 @@ async fn retention_skips_exact_topics_until_their_promotion() {
     let short = [("retention.ms", "1"), ("retention.bytes", "0"), ("segment.bytes", "300")];
     let configs = [&[EXACT], &short[..]].concat();
     assert_eq!(host.create("copy", 1, &configs).await, (0, String::new()));
-    let (mut end, mut epoch) = (0, -1);
+    let mut end = 0;
+    let mut epoch = -1;
     for _ in 0..6 {
         host.write("copy", &batch(end, 4, &values()), &order((end, epoch), (end + 3, 4))).await;
-        (end, epoch) = (end + 3, 4);
+        end = end + 3;
+        epoch = 4;
     }
     wait_for_two_checks(&host, "other").await;
     assert_eq!((start(&host, "copy").await, segments(&host, "copy-0")), (0, 3));

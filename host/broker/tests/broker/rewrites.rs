@@ -91,7 +91,8 @@ async fn rewritten_records_are_refused_unless_the_topic_allows_them() {
     let host = host().await;
     host.exact("copy", &[MASK]).await;
     host.create("plain", 1, &[MASK]).await;
-    let (kept, masked) = (batch(0, 0, &[r#"{"a":1}"#]), batch(0, 0, &[r#"{"mask":1}"#]));
+    let kept = batch(0, 0, &[r#"{"a":1}"#]);
+    let masked = batch(0, 0, &[r#"{"mask":1}"#]);
     let tag = order((0, -1), (1, 0));
     for (name, tag) in [("copy", Some(&tag)), ("plain", None)] {
         let response = host.produce(name, &masked, tag).await;
@@ -163,7 +164,8 @@ async fn normal_and_promoted_topics_can_be_redacted() {
 async fn rewritten_batches_keep_their_codec() {
     let host = host().await;
     host.exact("copy", &[ALLOW, DROP, MASK]).await;
-    let (mut sent, mut end) = (Vec::new(), 0);
+    let mut sent = Vec::new();
+    let mut end = 0;
     for (sequence, codec) in (0..).step_by(3).zip(Codec::ALL) {
         let values = [r#"{"mask":"a"}"#, r#"{"drop":1}"#, r#"{"c":3}"#];
         let builder = builder(end, 2, &values).producer(9, 0, sequence).transactional();
@@ -180,7 +182,8 @@ async fn rewritten_batches_keep_their_codec() {
     let (came, are): (Vec<_>, Vec<_>) = frames(&sent).zip(frames(&stored)).unzip();
     assert_eq!(came.len(), 7);
     for (came, is) in came.iter().zip(&are).take(5) {
-        let (before, after) = (came.header().unwrap(), is.header().unwrap());
+        let before = came.header().unwrap();
+        let after = is.header().unwrap();
         let put_back = verbatim_batch::Header {
             batch_length: before.batch_length,
             crc: before.crc,
@@ -213,7 +216,9 @@ async fn bytes_outside_of_records_are_not_stored() {
     let packed = |codec| deflate(codec, &builder.plain_records().unwrap()).unwrap();
     // Hide data in the file name of a gzip header, in a skippable zstd frame, and in a second lz4 frame,
     // which Java ignores.
-    let (mut gzip, zstd, lz4) = (packed(Codec::Gzip), packed(Codec::Zstd), packed(Codec::Lz4));
+    let mut gzip = packed(Codec::Gzip);
+    let zstd = packed(Codec::Zstd);
+    let lz4 = packed(Codec::Lz4);
     gzip[3] = 8;
     let gzip = [&gzip[..10], SECRET, b"\0", &gzip[10..]].concat();
     let zstd = [&zstd[..], b"\x50\x2A\x4D\x18\x13\0\0\0", SECRET].concat();
@@ -248,7 +253,9 @@ async fn the_limits_apply_to_stored_batches() {
         batch(0, 0, &[&value])
     };
     let each = ("redact.mask.json", "$.mask[*]");
-    let (short, sent, large) = (grows(1), grows(300), grows(450));
+    let short = grows(1);
+    let sent = grows(300);
+    let large = grows(450);
     let [too_small, tight, fits] =
         [short.len(), sent.len(), sent.len() + 4 * 300 + 5].map(|len| len.to_string());
     host.create("fits", 1, &[ALLOW, each, ("max.message.bytes", &fits)]).await;

@@ -28,7 +28,8 @@ fn ask(session: (i32, i32), partitions: &[(&str, i32, i64)]) -> FetchRequest {
 fn by_id(session: (i32, i32), ids: &[uuid::Uuid]) -> FetchRequest {
     let mut request = ask(session, &vec![("", 0, 0); ids.len()]);
     for (topic, id) in request.topics.iter_mut().zip(ids) {
-        (topic.topic, topic.topic_id) = (TopicName::default(), *id);
+        topic.topic = TopicName::default();
+        topic.topic_id = *id;
     }
     request
 }
@@ -244,7 +245,8 @@ async fn r32_r43_a_session_repeats_errors() {
     let at = |epoch, current, last, offset| {
         let mut request = ask((0, epoch), &[("copy", 0, offset)]);
         let part = &mut request.topics[0].partitions[0];
-        (part.current_leader_epoch, part.last_fetched_epoch) = (current, last);
+        part.current_leader_epoch = current;
+        part.last_fetched_epoch = last;
         request
     };
     for (current, last, offset, expected) in [

@@ -57,7 +57,8 @@ fn segments(host: &Host) -> usize {
 async fn long_values_are_refused() {
     let host = Host::start().await;
     const LIST: &str = "leader.replication.throttled.replicas";
-    let (fits, long) = ("x".repeat(32_767), "x".repeat(32_768));
+    let fits = "x".repeat(32_767);
+    let long = "x".repeat(32_768);
     let (code, refused) = host.create("long", 1, &[(LIST, &long)]).await;
     assert!(code == 40 && refused.contains("at most 32767 bytes, length=`32768`"), "{code} {refused}");
     assert_eq!(host.create("fits", 1, &[(LIST, &fits)]).await.0, 0);

@@ -20,7 +20,9 @@ async fn read_committed_readers_get_all_committed_records() {
     let mut below = move |bound: u64| random.below(bound);
     let mut host = Host::start().await;
     host.exact("copy", &[("segment.bytes", "2000")]).await;
-    let (mut model, mut end, mut epoch) = (Model::default(), 0_i64, -1);
+    let mut model = Model::default();
+    let mut end = 0_i64;
+    let mut epoch = -1;
     for step in 0..300 {
         let base = end + i64::from(below(5) == 0) * 3;
         let producer = 1 + i64::try_from(below(4)).unwrap();
@@ -47,7 +49,8 @@ async fn read_committed_readers_get_all_committed_records() {
             }
         };
         let answer_tag = host.write("copy", &bytes, &order((end, epoch), (base + 1, epoch_now))).await;
-        (end, epoch) = (answer_tag.end, answer_tag.last_epoch);
+        end = answer_tag.end;
+        epoch = answer_tag.last_epoch;
         if step % 25 == 24 {
             check(&host, &model, end, below(u64::try_from(end).unwrap())).await;
         }

@@ -31,13 +31,13 @@ pub(crate) struct Elect {
 
 impl Elect {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
-        let (given, mut options) =
-            (patterns("cluster elect", "topics", &self.topics)?, ElectionOptions::default());
+        let given = patterns("cluster elect", "topics", &self.topics)?;
+        let mut options = ElectionOptions::default();
         let exclude = patterns("cluster elect", "exclude", &self.exclude)?;
         options.selection =
             (!given.is_empty() || !exclude.is_empty()).then(|| Selection::new(&given, &exclude));
-        (options.dry_run, options.allow_unresponsive_brokers) =
-            (self.dry_run, self.allow_unresponsive_brokers);
+        options.dry_run = self.dry_run;
+        options.allow_unresponsive_brokers = self.allow_unresponsive_brokers;
         let elections = elect(bootstrap, &options, &print_message).await?;
         output.write_all("election", &elections, || text(&elections))?;
         let refused = elections.iter().filter(|one| one.reason.is_some()).count();

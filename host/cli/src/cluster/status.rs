@@ -24,7 +24,8 @@ pub(super) fn lines(status: &Status) -> Lines {
     let heading = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     let mut brokers = vec![heading(&["BROKER", "ADDRESS", "KIND", "STATE", "COPIES LED"])];
     brokers.extend(status.brokers.iter().map(|broker| {
-        let (kind, state) = (format!("{:?}", broker.kind), format!("{:?}", broker.state));
+        let kind = format!("{:?}", broker.kind);
+        let state = format!("{:?}", broker.state);
         let address = shown(broker.address.as_ref());
         vec![
             broker.id.to_string(),

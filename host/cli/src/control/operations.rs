@@ -97,11 +97,15 @@ fn perform(
                 let note = site.and_then(|site| note_on_future(future_topics, site));
                 note.into_iter().for_each(|note| requester.report(note.to_owned()));
                 let mut deployment = Deployment::new(module);
-                (deployment.name, deployment.keys) = (name, config);
-                (deployment.masks, deployment.watch) = (masks, watch);
-                (deployment.topics, deployment.future) = (topics, scope);
-                (deployment.shadow, deployment.dry_run, deployment.force) =
-                    (shadow.map(bound), dry_run, force);
+                deployment.name = name;
+                deployment.keys = config;
+                deployment.masks = masks;
+                deployment.watch = watch;
+                deployment.topics = topics;
+                deployment.future = scope;
+                deployment.shadow = shadow.map(bound);
+                deployment.dry_run = dry_run;
+                deployment.force = force;
                 deployment.strict = strict;
                 modules.deploy(&deployment, choosing, requester)
             }))

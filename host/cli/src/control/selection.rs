@@ -29,8 +29,10 @@ pub(super) fn select(
     let Some(site) = topics.site().filter(|_| !texts.is_empty()) else {
         return Ok((texts.to_vec(), Scope::default()));
     };
-    let (patterns, exclude) = (parse("topics", texts)?, parse("exclude", exclude)?);
-    let (eligible, all) = (site.properties(), topics.host().map(|host| host.cluster_topics()));
+    let patterns = parse("topics", texts)?;
+    let exclude = parse("exclude", exclude)?;
+    let eligible = site.properties();
+    let all = topics.host().map(|host| host.cluster_topics());
     let mut selected = Selection::new(&patterns, &exclude)
         .select_eligible(&eligible.keys().map(String::as_str).collect(), &all.unwrap_or_default());
     selected.warnings.into_iter().for_each(|warning| requester.report(warning));

@@ -123,7 +123,8 @@ impl Control {
         remote: Option<Remote>,
         handler: Arc<Handler>,
     ) -> anyhow::Result<Self> {
-        let (mut control, path) = (Self::on_address(remote, &handler).await?, data.join(SOCKET));
+        let mut control = Self::on_address(remote, &handler).await?;
+        let path = data.join(SOCKET);
         match socket::bind(data) {
             Ok(listener) => {
                 let next = async move || Ok(listener.accept().await?.0);
@@ -199,7 +200,8 @@ async fn accept<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     mut next: impl AsyncFnMut() -> io::Result<S>,
     service: Service,
 ) {
-    let (service, mut connections) = (Arc::new(service), JoinSet::new());
+    let service = Arc::new(service);
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -288,7 +290,8 @@ impl Service {
     ) -> Result<(Operation, Vec<u8>, SemaphorePermit<'_>), Response> {
         let busy = |_| Response::Failed("the host is busy with other requests: try again later".to_owned());
         let reading = self.reading.try_acquire().map_err(busy)?;
-        let (request_max, late) = (self.request_max, |max| format!("incomplete after {max:?}"));
+        let request_max = self.request_max;
+        let late = |max| format!("incomplete after {max:?}");
         let ask = timeout(request_max, request(stream, self.token)).await;
         let ask = ask.unwrap_or_else(|_| Err(format!("the request is {}", late(request_max))));
         let ask = ask.map_err(Response::Wrong)?;
@@ -309,7 +312,8 @@ impl Service {
         let gone = CancellationToken::new();
         // The drop guard also covers the shutdown of the host.
         let _gone = gone.clone().drop_guard();
-        let (handler, requester) = (Arc::clone(&self.handler), Connection { progress, gone: gone.clone() });
+        let handler = Arc::clone(&self.handler);
+        let requester = Connection { progress, gone: gone.clone() };
         let handler = tokio::task::spawn_blocking(move || handler(ask, module, &requester));
         loop {
             let is_disconnected = gone.is_cancelled();

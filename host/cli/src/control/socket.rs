@@ -89,7 +89,8 @@ fn connect_owner(address: &SocketAddr) -> io::Result<UnixStream> {
     let _entered = runtime.enter();
     let stream = tokio::net::UnixStream::from_std(stream)?;
     // Any user can take the name while no gateway has it.
-    let (own, other) = (rustix::process::geteuid().as_raw(), stream.peer_cred()?.uid());
+    let own = rustix::process::geteuid().as_raw();
+    let other = stream.peer_cred()?.uid();
     if own != 0 && other != 0 && own != other {
         return Err(io::Error::other(OTHER_USER));
     }

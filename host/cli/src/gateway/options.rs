@@ -134,7 +134,8 @@ impl GatewayOptions {
     }
 
     pub(super) fn config(self, cluster: ClusterConfig) -> Result<Config, Usage> {
-        let (listener, limits) = (self.listener()?, self.limits()?);
+        let listener = self.listener()?;
+        let limits = self.limits()?;
         let address = listening(PLACE, "metrics-listen", self.metrics_listen.as_deref())?;
         let protection = metrics_protection(PLACE, address, self.metrics_config.as_deref(), false)?;
         let access = |own: ClusterConfig, folder: &Option<PathBuf>, options| {

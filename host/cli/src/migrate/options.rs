@@ -170,30 +170,34 @@ impl MigrateOptions {
         {
             return Err(wrong(PLACE, "source", same, "a different cluster than the target").into());
         }
-        (mirror.topics, mirror.exclude) =
-            (patterns(PLACE, "topics", &self.topics)?, patterns(PLACE, "exclude", &self.exclude)?);
+        mirror.topics = patterns(PLACE, "topics", &self.topics)?;
+        mirror.exclude = patterns(PLACE, "exclude", &self.exclude)?;
         anyhow::ensure!(
             !mirror.topics.is_empty(),
             missing(PLACE, "topics", "patterns of the topics to move, such as `orders,invoices-.*`")
         );
-        (mirror.groups, mirror.target_config) =
-            (patterns(PLACE, "groups", &self.groups)?, self.target_config()?);
-        (mirror.acls, mirror.users, mirror.quotas) = (self.acls, self.users, self.quotas);
-        (mirror.replication_factor, mirror.bytes_per_second) =
-            (self.replication_factor, self.bytes_per_second.map(|rate| rate.0));
+        mirror.groups = patterns(PLACE, "groups", &self.groups)?;
+        mirror.target_config = self.target_config()?;
+        mirror.acls = self.acls;
+        mirror.users = self.users;
+        mirror.quotas = self.quotas;
+        mirror.replication_factor = self.replication_factor;
+        mirror.bytes_per_second = self.bytes_per_second.map(|rate| rate.0);
         mirror.on_data_lost =
             if self.on_data_lost.as_deref() == Some("skip") { OnDataLost::Skip } else { OnDataLost::Stop };
         let mut config = MigrationConfig::new(mirror);
         config.login_arguments =
             [of_source.arguments("--source-command-config"), client.arguments("--command-config")].concat();
-        (config.is_back, config.fences, config.allows_split_groups) =
-            (self.back, self.fence, self.allow_split_groups);
-        (config.live, config.wave) = (self.live()?, wave::choice(&self.wave)?);
+        config.is_back = self.back;
+        config.fences = self.fence;
+        config.allows_split_groups = self.allow_split_groups;
+        config.live = self.live()?;
+        config.wave = wave::choice(&self.wave)?;
         config.is_strict = self.strict;
         config.quiet = self.quiet_ms.map(Millis::duration);
         config.timeout = self.timeout_ms.map(|ms| at_least_1(PLACE, "timeout-ms", ms.get())).transpose()?;
-        (config.stranded_file, config.replace) =
-            (self.save_stranded.clone(), patterns(PLACE, "replace", &self.replace)?);
+        config.stranded_file = self.save_stranded.clone();
+        config.replace = patterns(PLACE, "replace", &self.replace)?;
         if !self.direct && !self.back {
             config.host = Some(self.host.options(client, &target.address)?);
         }
@@ -226,8 +230,8 @@ impl MigrateOptions {
         }
         if self.direct || self.back {
             let mut direct = DirectConfig::default();
-            (direct.continues_existing, direct.markers_max) =
-                (self.continue_existing, self.markers_max.unwrap_or(direct.markers_max));
+            direct.continues_existing = self.continue_existing;
+            direct.markers_max = self.markers_max.unwrap_or(direct.markers_max);
             config.set_direct(direct);
         } else if self.markers_max.is_some() {
             return Err(Usage(format!("{PLACE}: --markers-max requires --direct or --back")));
@@ -249,7 +253,8 @@ impl Host {
         let properties = self.listener_config.as_deref().map(ListenerProperties::read).transpose();
         options.listeners = properties.map_err(|error| Usage(format!("--listener-config: {error}")))?;
         options.authorizer = authorizer(false, &[], false, options.listeners.as_ref())?;
-        (options.node_id, options.port) = (self.node_id, self.port);
+        options.node_id = self.node_id;
+        options.port = self.port;
         if let Some(host) = self.advertise.as_deref().map(|host| host.trim().trim_matches(['[', ']'])) {
             let is_name = !host.is_empty()
                 && host.chars().all(|char| char.is_ascii_alphanumeric() || "._-".contains(char));

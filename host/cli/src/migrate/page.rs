@@ -24,8 +24,8 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn set(&self, status: &Status, role: Role) {
-        let (mut status, omitted) =
-            (status.clone(), |names: &[String]| names.len().saturating_sub(NAMES_MAX));
+        let mut status = status.clone();
+        let omitted = |names: &[String]| names.len().saturating_sub(NAMES_MAX);
         let more = [
             ("written_omitted", omitted(&status.written)),
             ("active_groups_omitted", omitted(&status.active_groups)),

@@ -75,7 +75,8 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(output: Output, role: Role, plan: &Plan) -> Self {
-        let (changes, meter) = (at_question(plan), Meter::new(Instant::now()));
+        let changes = at_question(plan);
+        let meter = Meter::new(Instant::now());
         let expected =
             Instant::now().checked_add(Duration::from_secs(plan.seconds)).filter(|_| !plan.falls_behind);
         Self { output, role, changes, meter, expected, drawing: None, shown: None, is_deaf: false }
@@ -90,7 +91,8 @@ impl Progress {
     pub(super) fn answered(&mut self, line: Option<&str>) -> bool {
         let is_confirmed = line.is_some_and(|line| line.trim().eq_ignore_ascii_case("yes"));
         // Any other response shows the question again.
-        (self.is_deaf, self.shown) = (line.is_none(), None);
+        self.is_deaf = line.is_none();
+        self.shown = None;
         if is_confirmed {
             self.role = Role::Confirmed;
         }
@@ -98,7 +100,8 @@ impl Progress {
     }
 
     pub(super) fn show(&mut self, status: &Status) -> anyhow::Result<()> {
-        let (now, mut totals) = (Instant::now(), Totals::of(&status.snapshot.partitions));
+        let now = Instant::now();
+        let mut totals = Totals::of(&status.snapshot.partitions);
         self.meter.measure(&mut totals, now);
         if (totals.records == 0 || totals.remaining_bytes == Some(0) && totals.percent != Some(100))
             && totals.count(|state| !is_healthy(state)) == 0
@@ -109,8 +112,8 @@ impl Progress {
         }
         let remaining_seconds = totals.remaining_seconds.filter(|_| status.phase == Phase::Copying);
         let summarized = Summarized { remaining_seconds, ..Summarized::new(status, self.role) };
-        let (mut lines, progress) =
-            (vec![format!("{}.", summarized.summary.trim_end_matches('.'))], describe(status, &totals));
+        let mut lines = vec![format!("{}.", summarized.summary.trim_end_matches('.'))];
+        let progress = describe(status, &totals);
         if status.phase == Phase::Checking {
             return Ok(());
         } else if status.phase == Phase::Copying && self.output == Output::Text && terminal::shows_results() {
@@ -121,7 +124,8 @@ impl Progress {
         self.drawing = None;
         lines.extend(self.request(status));
         let is_due = self.shown.as_ref().is_none_or(|(shown, phase, at)| {
-            let (age, has_changed) = (now.duration_since(*at), *shown != lines);
+            let age = now.duration_since(*at);
+            let has_changed = *shown != lines;
             *phase != status.phase
                 || has_changed && age >= APART
                 || status.phase == Phase::Copying && age >= REPORT_INTERVAL
@@ -175,8 +179,8 @@ impl Progress {
 
 /// Describes how much was copied and verified.
 fn describe(status: &Status, totals: &Totals) -> Option<String> {
-    let (percent, left) =
-        (totals.percent?, figures::time(totals).map(|left| format!(", {left}")).unwrap_or_default());
+    let percent = totals.percent?;
+    let left = figures::time(totals).map(|left| format!(", {left}")).unwrap_or_default();
     Some(format!(
         "{} {percent}% copied, {}% verified, {}{left}",
         bar(percent, BAR_COLUMNS),

@@ -33,10 +33,8 @@ pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
             if !plan.stranded.is_empty() {
                 lines.extend([String::new(), format!("Only {} has these records:", plan.target)]);
                 let rows = plan.stranded.iter().map(|one| {
-                    let (offsets, records) = (
-                        format!("[{}, {})", one.from, one.to),
-                        one.records.map_or("?".to_owned(), |count| count.to_string()),
-                    );
+                    let offsets = format!("[{}, {})", one.from, one.to);
+                    let records = one.records.map_or("?".to_owned(), |count| count.to_string());
                     vec![format!("{}-{}", one.topic, one.partition), offsets, records]
                 });
                 lines.extend(rows_of(["PARTITION", "OFFSETS", "RECORDS"], rows.collect(), usize::MAX));

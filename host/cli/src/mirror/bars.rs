@@ -167,8 +167,10 @@ fn drawn(rows: &[Row], columns: usize) -> Vec<String> {
         };
         let name = padded(&shortened(&terminal::escaped(full), name), name);
         let bar = totals.percent.map_or_else(String::new, |percent| bar(percent, bar_columns));
-        let (bar, standing) = (padded(&bar, bar_columns), row.standing());
-        let (percent, amount) = (figures::percent(totals), figures::amount(totals));
+        let bar = padded(&bar, bar_columns);
+        let standing = row.standing();
+        let percent = figures::percent(totals);
+        let amount = figures::amount(totals);
         format!("{name} {bar} {percent:>PERCENT$}  {amount:>AMOUNT$}{rate}  {standing}")
     };
     rows.iter().map(line).collect()
@@ -212,7 +214,8 @@ mod tests {
                 .map(|one| Row::of(format!("{}-{}", one.topic, one.partition), &[one]))
                 .collect();
         if let Some(row) = rows.get_mut(1) {
-            (row.totals.bytes_per_second, row.totals.remaining_seconds) = (12_345_678, Some(125));
+            row.totals.bytes_per_second = 12_345_678;
+            row.totals.remaining_seconds = Some(125);
         }
         for columns in [79, 119, 200] {
             let lines = drawn(&rows, columns);

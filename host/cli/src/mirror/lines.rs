@@ -181,7 +181,8 @@ pub(super) fn report(snapshot: &Snapshot, inventory: &Inventory, columns: Option
     parts.extend(snapshot.problems().iter().map(ToString::to_string));
     for status in &snapshot.partitions {
         parts.extend(status.skipped.iter().map(|gap| {
-            let (from, to) = (gap.from, gap.to.saturating_sub(1));
+            let from = gap.from;
+            let to = gap.to.saturating_sub(1);
             format!("{}-{} skipped offsets {from}..={to}: {}", status.topic, status.partition, gap.reason)
         }));
     }

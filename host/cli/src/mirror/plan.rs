@@ -121,7 +121,8 @@ fn transactions(planned: &PlannedTopic) -> Vec<String> {
 }
 
 fn text(planned: &PlannedTopic) -> Vec<String> {
-    let (what, topic) = (what(planned), &planned.topic);
+    let what = what(planned);
+    let topic = &planned.topic;
     let renamed = (planned.target_topic != *topic).then(|| format!(" as {}", planned.target_topic));
     let because = planned.reason.iter().map(|reason| format!(": {reason}"));
     let remedy = planned.remedy.iter().map(|remedy| format!("; remedy: {remedy}"));
@@ -249,7 +250,8 @@ a      2          10            100         120   0";
                 "a (id ID) exists, not exact, partitions 3: cannot be mirrored: it is not exact; remedy: delete it"
             )
         );
-        (planned.copy, planned.reason) = (None, None);
+        planned.copy = None;
+        planned.reason = None;
         for (step, expected) in [
             (Step::Create, "does not exist: would be created and copied, partitions 3"),
             (Step::Pause, "does not exist: paused, would not be copied"),

@@ -25,7 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) async fn in_sync(target: &Bootstrap, snapshot: &Snapshot) -> anyhow::Result<()> {
     let topics: BTreeSet<&str> =
         snapshot.partitions.iter().map(|status| status.target_topic.as_str()).collect();
-    let (mut before, mut progressed) = (Vec::new(), Instant::now());
+    let mut before = Vec::new();
+    let mut progressed = Instant::now();
     let mut shown: Option<(String, Instant)> = None;
     loop {
         let missing = match status_now(target).await {

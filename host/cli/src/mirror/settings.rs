@@ -346,7 +346,9 @@ impl MirrorOptions {
         if let Some(replicas) = self.replication_factor.filter(|replicas| *replicas < 1) {
             return Err(wrong(place, "replication-factor", &replicas.to_string(), "1 or more"));
         }
-        (config.acls, config.users, config.quotas) = (self.acls, self.users, self.quotas);
+        config.acls = self.acls;
+        config.users = self.users;
+        config.quotas = self.quotas;
         config.once = self.once;
         config.on_data_lost = match self.on_data_lost.as_deref() {
             None | Some("stop") => OnDataLost::Stop,

@@ -73,11 +73,13 @@ fn millis(text: &str) -> Result<Duration, &'static str> {
 
 impl Bench {
     pub(super) fn run(self, budgets: Budgets, broker: Broker<'_>, output: Output) -> anyhow::Result<()> {
-        let (bytes, samples) = (super::read(&self.file)?, self.samples.read(broker)?);
+        let bytes = super::read(&self.file)?;
+        let samples = self.samples.read(broker)?;
         let config = self.budgets.or(budgets).config_with(None, self.samples.registry_config.clone())?;
         let module = super::load_with(&self.file, &bytes, &config)?;
         let subject = self.samples.subject(&module)?;
-        let (mut judge, mut native) = (self.samples.judge(&subject)?, Subject::built_in().judge()?);
+        let mut judge = self.samples.judge(&subject)?;
+        let mut native = Subject::built_in().judge()?;
         // A refusal would end each request early.
         let is_stored =
             |sample: &Sample| !matches!(sample.fate(judge.as_mut()), Fate::Refused(_) | Fate::Failed(_));
@@ -137,7 +139,8 @@ impl Benched<'_> {
         let heading = ["TOPIC", "JUDGED", "BATCHES", "MODULE", "NATIVE", "RATIO"].map(str::to_owned);
         let rows = self.cases.iter().map(|case| {
             let ratio = case.ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}"));
-            let (mode, batches) = (case.mode.to_string(), case.batches.to_string());
+            let mode = case.mode.to_string();
+            let batches = case.batches.to_string();
             vec![mode, case.name.to_owned(), batches, cell(case.judge), cell(case.beside), ratio]
         });
         let rows: Vec<_> = [heading.to_vec()].into_iter().chain(rows).collect();
@@ -155,7 +158,8 @@ impl Benched<'_> {
         let hint = is_refused
             .then(|| "measure it with records that it accepts: --records FILE or --topic NAME".to_owned());
         let record = self.record_ns.map(|ns| format!("{ns} ns per record, ")).unwrap_or_default();
-        let (memory, file) = (self.memory_bytes >> 10, self.file_bytes >> 10);
+        let memory = self.memory_bytes >> 10;
+        let file = self.file_bytes >> 10;
         let sizes =
             format!("{record}{} us to start, {memory} KiB of memory, a file of {file} KiB", self.start_us);
         [super::title(inspection), what]

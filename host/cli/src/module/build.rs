@@ -65,7 +65,8 @@ struct Made<'a> {
 
 impl Build {
     pub(super) fn run(self, budgets: Budgets, output: Output) -> anyhow::Result<()> {
-        let (manifest, budgets) = (self.dir.join("Cargo.toml"), self.budgets.or(budgets));
+        let manifest = self.dir.join("Cargo.toml");
+        let budgets = self.budgets.or(budgets);
         let has_script = !manifest.exists() && self.dir.join(SCRIPT).exists();
         ensure!(
             has_script || manifest.exists(),

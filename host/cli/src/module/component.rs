@@ -20,7 +20,9 @@ const WORLD: &str = "package verbatim:wrapped;
 
 /// Returns the component. Adds the types of the contract to a rule whose compiler cannot include them.
 pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let (mut is_rule, mut has_types, mut imports_wasi) = (false, false, false);
+    let mut is_rule = false;
+    let mut has_types = false;
+    let mut imports_wasi = false;
     for payload in Parser::new(0).parse_all(core) {
         match payload? {
             Payload::CustomSection(section) => has_types |= section.name().starts_with("component-type"),
@@ -52,7 +54,8 @@ pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
 }
 
 fn add_types(core: &mut Vec<u8>) -> anyhow::Result<()> {
-    let (mut types, mut packages) = (Resolve::default(), Vec::new());
+    let mut types = Resolve::default();
+    let mut packages = Vec::new();
     let (of_registry, of_produce): (Vec<_>, Vec<_>) =
         contract().partition(|(name, _)| name.contains("/deps/"));
     for files in [of_registry, of_produce, vec![("world.wit".to_owned(), WORLD)]] {

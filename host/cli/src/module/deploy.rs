@@ -185,7 +185,8 @@ fn after_consent(
     output: Output,
     request: impl Fn(bool, &mut dyn FnMut(&str)) -> anyhow::Result<Value>,
 ) -> anyhow::Result<Value> {
-    let (mut shown, mut print) = (BTreeSet::new(), print_progress(output));
+    let mut shown = BTreeSet::new();
+    let mut print = print_progress(output);
     if !has_consent && output == Output::Text && terminal::is_interactive() {
         request(true, &mut |line| {
             if shown.insert(line.to_owned()) {

@@ -96,8 +96,8 @@ impl New {
             );
             return Err(values::wrong("module new", "name", name, &expected).into());
         }
-        let (template, is_rust) =
-            (self.template()?, self.language.is_none_or(|language| language == Language::Rust));
+        let template = self.template()?;
+        let is_rust = self.language.is_none_or(|language| language == Language::Rust);
         if template != ADMISSION && name == DEFAULT_MODULE {
             return Err(values::wrong(
                 "module new",

@@ -84,7 +84,8 @@ impl Swap {
         };
         let shadow = self.shadow.as_deref().map(bound).transpose()?;
         let module = super::read(&self.file)?;
-        let (name, length) = (self.name, u64::try_from(module.len())?);
+        let name = self.name;
+        let length = u64::try_from(module.len())?;
         let ask = Operation::Swap { name, length, kafka, shadow, dry_run: self.dry_run, force: self.force };
         let done = self.host.request(file.data.as_deref(), ask, &module, print_progress(output))?;
         output.write("swap", &done, || swapped(&done))

@@ -175,14 +175,16 @@ async fn latest(cluster: &Cluster, partition: &Partition, offsets: u32) -> anyho
     let offset = async |at| {
         anyhow::Ok(cluster.list_offset(partition, at, true).await?.map_or(0, |listed| listed.offset))
     };
-    let (start, end) = (offset(At::Earliest).await?, offset(At::Latest).await?);
+    let start = offset(At::Earliest).await?;
+    let end = offset(At::Latest).await?;
     let mut reader = Reader::new(
         cluster.clone(),
         ReaderConfig { isolation: Isolation::ReadCommitted, ..ReaderConfig::default() },
     );
     let from = start.max(end.saturating_sub(offsets.into()));
     reader.assign(partition, Seek::To(Position::new(from, None)));
-    let (mut records, mut waited) = (Vec::new(), Duration::ZERO);
+    let mut records = Vec::new();
+    let mut waited = Duration::ZERO;
     while reader.position(partition).map_or(from, |position| position.offset) < end {
         let more = reader.poll(POLL).await?;
         waited = if more.is_empty() { waited + POLL } else { Duration::ZERO };
@@ -194,7 +196,8 @@ async fn latest(cluster: &Cluster, partition: &Partition, offsets: u32) -> anyho
 
 fn sample(record: &Record) -> Sample {
     let mut sample = Sample::new(record.value.as_deref().map(Vec::from));
-    (sample.key, sample.timestamp) = (record.key.as_deref().map(Vec::from), record.timestamp);
+    sample.key = record.key.as_deref().map(Vec::from);
+    sample.timestamp = record.timestamp;
     sample.headers =
         record.headers().map(|header| (header.key.into(), header.value.map(Vec::from))).collect();
     sample

@@ -118,7 +118,8 @@ fn warn_of_typos(schema: &Value) {
 
 /// Removes the white space between the tokens of valid JSON. Writing the parsed value instead could change its numbers.
 fn without_white_space(mut json: String) -> String {
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     json.retain(|char| {
         is_in_string ^= char == '"' && !is_escaped;
         is_escaped = char == '\\' && !is_escaped;

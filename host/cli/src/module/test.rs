@@ -77,9 +77,11 @@ impl Test {
     pub(super) fn run(self, budgets: Budgets, broker: Broker<'_>, output: Output) -> anyhow::Result<()> {
         let bytes = super::read(&self.file)?;
         let scenarios = self.scenarios()?;
-        let (budgets, samples) = (self.budgets.or(budgets), self.samples.read(broker)?);
+        let budgets = self.budgets.or(budgets);
+        let samples = self.samples.read(broker)?;
         let config = budgets.config_with(None, self.samples.registry_config.clone())?;
-        let (mut inspection, mut verdicts) = (None, None);
+        let mut inspection = None;
+        let mut verdicts = None;
         let mut report = match super::load_with(&self.file, &bytes, &config) {
             Ok(module) => {
                 let subject = self.samples.subject(&module)?;
@@ -107,10 +109,12 @@ impl Test {
             Tested { samples: verdicts.as_ref(), ..Tested::new(&self.file, inspection.as_ref(), &report) };
         output.write("test", &tested, || {
             let title = inspection.as_ref().map(super::title);
-            let (report, samples) = (report.to_string(), verdicts.iter().flat_map(Verdicts::lines));
+            let report = report.to_string();
+            let samples = verdicts.iter().flat_map(Verdicts::lines);
             title.into_iter().chain(report.lines().map(str::to_owned)).chain(samples).collect::<Vec<_>>()
         })?;
-        let (failed, all) = (tested.failed, report.tests.len());
+        let failed = tested.failed;
+        let all = report.tests.len();
         anyhow::ensure!(failed == 0, "{failed} of {all} tests failed");
         anyhow::ensure!(report.is_success(), "no tests were run");
         let failures = verdicts.map_or(0, |verdicts| verdicts.failed);

@@ -81,7 +81,8 @@ pub(crate) fn protect(
 
 /// Returns the error for a listener that other machines can reach, although it has no explicit protocol.
 fn without_protocol(listener: &Listener) -> Usage {
-    let (name, address) = (listener.name(), listener.address);
+    let name = listener.name();
+    let address = listener.address;
     let remedy = match listener.name {
         None => format!("use SASL_SSL://{address} with --listener-config, or PLAINTEXT://{address}"),
         Some(_) => format!(
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn invalid_listeners_are_named_with_a_remedy() {
-        let (one, other) = ("A://127.0.0.1:1", "B://127.0.0.1:2");
+        let one = "A://127.0.0.1:1";
+        let other = "B://127.0.0.1:2";
         for (listen, advertise, expected) in [
             (&["localhost"][..], &[][..], "or NAME://HOST:PORT, listen=`localhost`: the port is missing"),
             (&["://127.0.0.1:1"], &[], "NAME://HOST:PORT, listen=`://127.0.0.1:1`"),

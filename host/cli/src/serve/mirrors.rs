@@ -70,7 +70,8 @@ impl Mirrors {
         host: &Broker,
         advertise: Option<(String, u16)>,
     ) -> Self {
-        let (stop, mut running) = (CancellationToken::new(), JoinSet::new());
+        let stop = CancellationToken::new();
+        let mut running = JoinSet::new();
         let figures = host
             .metrics_addr()
             .filter(|_| !mirrors.is_empty())
@@ -246,7 +247,8 @@ impl MirrorSupervisor {
             Event::State(status) if self.filter.is_notable(status) => log_state(mirror, status),
             Event::State(_) => {}
             Event::Problem(Problem { state, reason, remedy, partitions, first, .. }) => {
-                let (remedy, first) = (remedy.as_deref(), first.join(", "));
+                let remedy = remedy.as_deref();
+                let first = first.join(", ");
                 tracing::warn!(mirror, %state, partitions, first, reason, remedy, "partitions are not mirrored");
             }
             Event::Solved(Problem { state, partitions, seconds, .. }) => {

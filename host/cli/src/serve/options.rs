@@ -278,7 +278,8 @@ impl ServeOptions {
 
     /// Returns the TCP address for managing modules with its token, if an address is configured.
     pub(super) fn remote(&self) -> Result<Option<Remote>, Usage> {
-        let (listen, token_file) = (self.control_listen.as_deref(), self.control_token_file.as_deref());
+        let listen = self.control_listen.as_deref();
+        let token_file = self.control_token_file.as_deref();
         Remote::new("serve", listen, token_file, self.allow_plaintext)
     }
 

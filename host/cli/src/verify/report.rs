@@ -83,7 +83,8 @@ fn groups(found: &Verification) -> Vec<Group<'_>> {
 }
 
 pub(super) fn text(found: &Verification) -> Vec<String> {
-    let (report, groups) = (&found.report, groups(found));
+    let report = &found.report;
+    let groups = groups(found);
     let heading = ["PARTITION", "VERDICT", "RANGE", "BATCHES", "RECORDS", "BYTES", "DIGEST"];
     let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
     rows.extend(report.partitions.iter().map(row));
@@ -193,11 +194,13 @@ fn details(partition: &PartitionReport) -> Vec<String> {
 
 /// Formats both headers next to each other.
 fn headers(difference: &Difference) -> Vec<String> {
-    let (source, target) = (difference.batches.source.as_deref(), difference.batches.target.as_deref());
+    let source = difference.batches.source.as_deref();
+    let target = difference.batches.target.as_deref();
     if source.is_none() && target.is_none() {
         return Vec::new();
     }
-    let (source, target) = (fields(source), fields(target));
+    let source = fields(source);
+    let target = fields(target);
     let mut rows = vec![["", "SOURCE", "TARGET", ""].map(ToOwned::to_owned).to_vec()];
     for ((name, s), (_, t)) in source.into_iter().zip(target) {
         let mark = if s == t { "" } else { "<" };
@@ -273,10 +276,8 @@ mod tests {
     #[test]
     fn identical_details_of_partitions_are_reported_once() {
         let partition = |index: i32| -> PartitionReport {
-            let (both, count) = (
-                json!({ "source": null, "target": null }),
-                json!({ "batches": 0, "records": 0, "bytes": 0 }),
-            );
+            let both = json!({ "source": null, "target": null });
+            let count = json!({ "batches": 0, "records": 0, "bytes": 0 });
             let reason = if index == 7 { "another" } else { "the source cannot be read: no response" };
             let report = json!({
                 "topic": "a", "partition": index, "verdict": "undecided", "reason": reason, "bounds": both, "range": null,

@@ -141,7 +141,8 @@ impl VerifyOptions {
     /// `of_target` contains the general client properties and the general bootstrap server.
     pub(super) fn options(self, of_target: GlobalOptions<'_>) -> Result<(Options, Side), Usage> {
         let (first, target) = self.clusters(of_target)?;
-        let (source, target) = (cluster(&first), target.as_ref().map(cluster));
+        let source = cluster(&first);
+        let target = target.as_ref().map(cluster);
         let topics = whole_names("topics", &self.topics)?;
         if topics.is_empty() {
             let what = "patterns of the topics to compare, such as `orders,invoices-.*`";

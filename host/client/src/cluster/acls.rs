@@ -120,8 +120,8 @@ impl std::fmt::Display for Acl {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { name, principal, host, .. } = self;
         let permission = if self.allows { "Allow" } else { "Deny" };
-        let (operation, resource) =
-            (Self::operation_name(self.operation), Self::resource_name(self.resource));
+        let operation = Self::operation_name(self.operation);
+        let resource = Self::resource_name(self.resource);
         let prefix = if self.is_prefix { " prefix" } else { "" };
         write!(out, "{permission} {operation} for {principal} from {host} on {resource}{prefix} {name}")
     }

@@ -301,7 +301,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lower_leader_epoch_is_believed_once_it_stays() {
-        let (mut known, mut question) = (MetadataCache::default(), 0);
+        let mut known = MetadataCache::default();
+        let mut question = 0;
         let of = Partition { topic: "t".to_owned(), index: 0 };
         let mut reported = |epoch| {
             let partition =

@@ -35,7 +35,8 @@ impl Cluster {
         build: impl Fn(&PartitionInfo, i16) -> R,
         read: impl Fn(R::Response) -> Result<T, i16>,
     ) -> Result<T, ClusterError> {
-        let (build, read) = (&build, &read);
+        let build = &build;
+        let read = &read;
         self.repeat(what.to_owned(), |refresh| async move {
             let (leader, link) = self.leader(partition, refresh).await?;
             let (connection, version) = self.reach::<R>(&link, version_min).await?;
@@ -55,7 +56,8 @@ impl Cluster {
         build: impl Fn(&PartitionInfo, i16) -> R,
         read: impl Fn(R::Response) -> Result<T, i16>,
     ) -> Result<T, ClusterError> {
-        let (build, read) = (&build, &read);
+        let build = &build;
+        let read = &read;
         self.repeat(what.to_owned(), |refresh| async move {
             let (leader, link) = self.leader(partition, refresh).await?;
             let (connection, version) = self.reach::<R>(&link, version_min).await?;

@@ -65,14 +65,16 @@ impl Combinable for FetchRequest {
                 |one| one.partition,
             );
         if is_added {
-            (self.max_bytes, self.max_wait_ms) = (self.max_bytes.saturating_add(other.max_bytes), 0);
+            self.max_bytes = self.max_bytes.saturating_add(other.max_bytes);
+            self.max_wait_ms = 0;
         }
         is_added
     }
 
     /// Takes only whole batches. The lack of data proves nothing here, because a broker exceeds the limits only for one partition.
     fn part(&self, whole: &Self::Response) -> Option<Self::Response> {
-        let (asked, mut part) = (self.topics.first()?, whole.clone());
+        let asked = self.topics.first()?;
+        let mut part = whole.clone();
         let index = asked.partitions.first()?.partition;
         part.responses.retain(|one| {
             one.topic == asked.topic || !one.topic_id.is_nil() && one.topic_id == asked.topic_id

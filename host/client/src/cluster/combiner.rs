@@ -93,7 +93,8 @@ impl<R: Combinable> Queue<R> {
             self.senders = self.senders.saturating_sub(1);
             return None;
         };
-        let (mut request, mut others) = (first.request.clone(), Vec::new());
+        let mut request = first.request.clone();
+        let mut others = Vec::new();
         for one in std::mem::take(&mut self.waiting) {
             let is_alike = Arc::ptr_eq(&one.connection, &first.connection) && one.version == first.version;
             if others.len() < R::OTHERS_MAX && is_alike && request.add(&one.request) {

@@ -56,8 +56,8 @@ impl Setting {
     }
 
     fn of(found: DescribeConfigsResourceResult) -> (String, Self) {
-        let (value, is_override) =
-            (found.value.map(|value| value.to_string()), found.config_source == SET_BY_TOPIC);
+        let value = found.value.map(|value| value.to_string());
+        let is_override = found.config_source == SET_BY_TOPIC;
         let synonym = found.synonyms.into_iter().find(|synonym| synonym.source != SET_BY_TOPIC);
         let default =
             if is_override { synonym.and_then(|one| Some(one.value?.to_string())) } else { value.clone() };
@@ -74,7 +74,8 @@ impl TopicSettings {
     /// Reads the settings in a response to CreateTopics.
     pub fn of_created(configs: Vec<CreatableTopicConfigs>) -> Self {
         let setting = |one: CreatableTopicConfigs| {
-            let (value, is_override) = (one.value.as_deref(), one.config_source == SET_BY_TOPIC);
+            let value = one.value.as_deref();
+            let is_override = one.config_source == SET_BY_TOPIC;
             let setting = if is_override { Setting::new(value, None) } else { Setting::new(None, value) };
             (one.name.to_string(), setting)
         };
@@ -129,8 +130,8 @@ impl Cluster {
     }
 
     async fn some_settings(&self, node: Option<i32>, topics: &[&str]) -> Result<ByTopic, ClusterError> {
-        let (what, request) =
-            ("DescribeConfigs", ask::describe_configs(topics, None).with_include_synonyms(true));
+        let what = "DescribeConfigs";
+        let request = ask::describe_configs(topics, None).with_include_synonyms(true);
         let response = match node {
             Some(node) => self.call_broker(node, what, 1, &request, |_| 0).await?,
             None => self.call_any(what, 1, &request, |_| 0).await?,

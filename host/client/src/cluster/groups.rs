@@ -270,13 +270,15 @@ pub(super) fn read_offsets(response: OffsetFetchResponse) -> Vec<GroupOffset> {
     };
     for topic in response.groups.into_iter().flat_map(|group| group.topics) {
         for one in topic.partitions {
-            let (index, offset) = (one.partition_index, one.committed_offset);
+            let index = one.partition_index;
+            let offset = one.committed_offset;
             add(&topic.name, index, offset, one.committed_leader_epoch, one.metadata);
         }
     }
     for topic in response.topics {
         for one in topic.partitions {
-            let (index, offset) = (one.partition_index, one.committed_offset);
+            let index = one.partition_index;
+            let offset = one.committed_offset;
             add(&topic.name, index, offset, one.committed_leader_epoch, one.metadata);
         }
     }

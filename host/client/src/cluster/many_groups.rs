@@ -60,7 +60,8 @@ impl Cluster {
     pub fn list_groups(&self) -> BoxFuture<'_, Result<GroupListing, ClusterError>> {
         Box::pin(async move {
             let list = |node: i32| async move {
-                let (what, request) = (format!("groups of broker {node}"), ListGroupsRequest::default());
+                let what = format!("groups of broker {node}");
+                let request = ListGroupsRequest::default();
                 let response = self.call_broker(node, &what, 0, &request, |one| one.error_code).await;
                 (
                     node,
@@ -69,8 +70,8 @@ impl Cluster {
                 )
             };
             let nodes = || Vec::from_iter(self.known().nodes().map(|(id, _)| id));
-            let (known, ask) =
-                (nodes(), |nodes: Vec<i32>| join_all(Vec::from_iter(nodes.into_iter().map(list))));
+            let known = nodes();
+            let ask = |nodes: Vec<i32>| join_all(Vec::from_iter(nodes.into_iter().map(list)));
             let (brokers, lists) =
                 speculate(self.brokers(), ask(known.clone()), |found| found.is_ok() && nodes() == known)
                     .await;
@@ -167,7 +168,8 @@ where
     for groups in groups.chunks(size) {
         batches.push(Box::pin(batch(groups)));
     }
-    let (mut batches, mut all) = (iter(batches).buffered(BATCHES_MAX), Each::new());
+    let mut batches = iter(batches).buffered(BATCHES_MAX);
+    let mut all = Each::new();
     while let Some(response) = batches.next().await {
         match response {
             Ok(results) => all.extend(results),

@@ -70,7 +70,8 @@ impl Cluster {
             Topics::All => None,
             Topics::Named(names) => Some(names),
         };
-        let (asked, own) = (&self.inner.asked, names.unwrap_or_default());
+        let asked = &self.inner.asked;
+        let own = names.unwrap_or_default();
         let before = asked.begun.load(Ordering::SeqCst);
         lock(&asked.wanted).extend(own.iter().cloned());
         let _turn = asked.turn.lock().await;

@@ -39,14 +39,17 @@ impl Cluster {
     /// As [`Cluster::call_controller`].
     #[doc(hidden)]
     pub async fn mutate<R: Mutation>(&self, request: &R) -> Result<R::Response, ClusterError> {
-        let (mut rest, mut settled, mut since) = (request.clone(), Vec::new(), Instant::now());
+        let mut rest = request.clone();
+        let mut settled = Vec::new();
+        let mut since = Instant::now();
         loop {
             let request = &rest;
             let asked = self.repeat(R::KEY.name().to_owned(), |refresh| async move {
                 self.ask(self.controller(refresh).await?.for_mutations(), 0, request).await
             });
             let mut response = asked.await?;
-            let (results, known) = (R::results(&mut response), settled.len());
+            let results = R::results(&mut response);
+            let known = settled.len();
             settled.extend(
                 results.extract_if(.., |one| R::code(one) != ErrorCode::ThrottlingQuotaExceeded.number()),
             );

@@ -90,7 +90,8 @@ impl<'a> RetryState<'a> {
             Fault::Passing(last) => {
                 self.unknown = 0;
                 if self.failures >= self.config.attempts_max {
-                    let (what, attempts) = (self.what.clone(), self.failures);
+                    let what = self.what.clone();
+                    let attempts = self.failures;
                     return Err(ClusterError::Unavailable { what, attempts, last });
                 }
             }

@@ -49,7 +49,8 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::topics`].
     pub async fn quotas(&self) -> Result<BTreeMap<Quota, f64>, ClusterError> {
-        let (what, request) = ("DescribeClientQuotas", DescribeClientQuotasRequest::default());
+        let what = "DescribeClientQuotas";
+        let request = DescribeClientQuotasRequest::default();
         let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
         refuse(what, response.error_code)?;
         let mut quotas = BTreeMap::new();

@@ -89,7 +89,8 @@ pub async fn align<H: Histories>(histories: &mut H, copy: CopyState) -> Result<A
         return Ok(Aligned::Continue { at: copy.end });
     }
     // The end of the copy's epoch `asked`.
-    let (mut asked, mut copy_end) = (copy.last_epoch, copy.end);
+    let mut asked = copy.last_epoch;
+    let mut copy_end = copy.end;
     let mut is_obsolete = false;
     loop {
         let source = histories.source_epoch_end(asked).await?;
@@ -116,7 +117,8 @@ pub async fn align<H: Histories>(histories: &mut H, copy: CopyState) -> Result<A
             return Ok(Aligned::Stop { why: AlignError::Contradiction });
         }
         // The epoch decreases each time, so the loop ends.
-        (asked, copy_end) = (ours.epoch, ours.end);
+        asked = ours.epoch;
+        copy_end = ours.end;
     }
 }
 

@@ -232,7 +232,8 @@ impl Driver {
         self.connecting = false;
         self.links = self.links.saturating_add(1);
         let version = check::produce_version(&connection);
-        let (connection, topics) = (Arc::new(connection), Topics::default());
+        let connection = Arc::new(connection);
+        let topics = Topics::default();
         self.link = Some(Link { connection, topics, number: self.links, version });
         let waiting = self.queues.iter().filter(|(_, queue)| queue.is_checking()).map(|(id, _)| *id);
         for queue in waiting.collect::<Vec<_>>() {
@@ -258,8 +259,10 @@ impl Driver {
     /// is one.
     fn check(&mut self, queue: QueueId) {
         let (Some(link), Some(open)) = (&self.link, self.queues.get(&queue)) else { return };
-        let (connection, topics) = (Arc::clone(&link.connection), link.topics.clone());
-        let (link, target) = (link.number, open.target.clone());
+        let connection = Arc::clone(&link.connection);
+        let topics = link.topics.clone();
+        let link = link.number;
+        let target = open.target.clone();
         let timeout_ms = self.timeout_ms();
         self.tasks.spawn(async move {
             let result = check::target(&connection, &topics, &target, timeout_ms).await;
@@ -368,7 +371,8 @@ impl Driver {
 
     /// Collects one piece from each partition in turn, as far as they fit into one request.
     fn gather(&mut self, version: i16) -> Result<(Vec<Part>, Vec<TopicProduceData>), ClientError> {
-        let (mut parts, mut bytes) = (Vec::new(), 0_usize);
+        let mut parts = Vec::new();
+        let mut bytes = 0_usize;
         let mut topics: HashMap<TopicKey, TopicProduceData> = HashMap::new();
         for _ in 0..self.ready.len() {
             let Some(id) = self.ready.front().copied() else { break };

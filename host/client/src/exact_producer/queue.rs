@@ -269,7 +269,8 @@ impl PartitionQueue {
         };
         match purpose {
             Purpose::Open(reply) => {
-                (self.attempts, self.topic_id) = (0, topic_id);
+                self.attempts = 0;
+                self.topic_id = topic_id;
                 // The caller may have been cancelled.
                 self.closed |= reply.send(Ok(found)).is_err();
             }
@@ -278,7 +279,9 @@ impl PartitionQueue {
                 let agrees = end == found.end && epoch_before <= found.last_epoch;
                 if agrees {
                     self.base = Position { end, epoch_before, last_epoch: found.last_epoch };
-                    (self.tail, self.refusing, self.strike) = (self.base, None, None);
+                    self.tail = self.base;
+                    self.refusing = None;
+                    self.strike = None;
                     self.state = State::Running;
                 }
                 let response = if agrees { Ok(()) } else { Err(ExactError::Realign { found }) };
@@ -305,7 +308,8 @@ impl PartitionQueue {
     }
 
     fn acknowledge(&mut self, piece: PartitionRequest, tag: AnswerTag) {
-        (self.attempts, self.strike) = (0, None);
+        self.attempts = 0;
+        self.strike = None;
         // A source's position may be repeated after later pieces were acknowledged. It must not move the base
         // back.
         if piece.end.end >= self.base.end || piece.kind == Kind::Truncate {
@@ -420,7 +424,8 @@ impl PartitionQueue {
     /// Moves the pieces to be repeated to the front of the queue, except for those that are obsolete at this
     /// end.
     fn requeue_from(&mut self, end: i64) {
-        let (redo, mut again) = (std::mem::take(&mut self.redo), VecDeque::new());
+        let redo = std::mem::take(&mut self.redo);
+        let mut again = VecDeque::new();
         for piece in redo {
             let passed = match piece.kind {
                 Kind::Source => piece.begin.end < end,

@@ -276,7 +276,8 @@ struct Run {
 /// Splits batches into requests.
 fn ranges(batches: &[u8], from: i64, bytes_max: usize) -> Result<Vec<Run>, String> {
     let mut runs: Vec<Run> = Vec::new();
-    let (mut end, mut count) = (from, 0_usize);
+    let mut end = from;
+    let mut count = 0_usize;
     let mut all = frames(batches);
     for frame in all.by_ref() {
         let next = follow(frame.header(), frame.prefix().magic, end, runs.is_empty())?;

@@ -46,11 +46,9 @@ pub(super) fn start(shared: &Arc<Shared>, node: i32) {
     shared.spawn(async move {
         let connection_with =
             |wait_max| FetchConnection { shared: Arc::clone(&task), node, wait_max, link: None };
-        let (hot, cold, patient) = (
-            connection_with(task.config.wait_max),
-            connection_with(task.config.wait_max),
-            connection_with(REMOTE_WAIT_MAX),
-        );
+        let hot = connection_with(task.config.wait_max);
+        let cold = connection_with(task.config.wait_max);
+        let patient = connection_with(REMOTE_WAIT_MAX);
         tokio::select! {
             () = hot.ask_at_once() => {}
             () = cold.wait_for_data() => {}
@@ -130,7 +128,8 @@ impl FetchConnection {
                 }
                 continue;
             }
-            let (wait, count) = (self.shared.config.wait_max, u32::try_from(asks.len()).unwrap_or(u32::MAX));
+            let wait = self.shared.config.wait_max;
+            let count = u32::try_from(asks.len()).unwrap_or(u32::MAX);
             let next =
                 (count > COLD_MANY).then(|| Instant::now() + COLD_INTERVAL.saturating_mul(count).min(wait));
             self.ask(asks, wait, 1, bytes, false).await;
@@ -189,7 +188,8 @@ impl FetchConnection {
         self.keep_quiet().await;
         // The response contains at least one batch in any case.
         let bytes_max = bytes.min(room.bytes()).max(1);
-        let (read_committed, formats) = (self.shared.read_committed, self.shared.cluster.formats());
+        let read_committed = self.shared.read_committed;
+        let formats = self.shared.cluster.formats();
         let terms = FetchParams { wait, bytes_min, bytes_max, read_committed, formats };
         match self.exchange(&asks, terms).await {
             Ok((sent, response)) => {

@@ -72,7 +72,8 @@ impl Walk<'_> {
             if last.epoch > asked {
                 return Err(self.contradicted(asked, last));
             }
-            let (epoch, repeats) = (last.epoch, last.epoch == asked);
+            let epoch = last.epoch;
+            let repeats = last.epoch == asked;
             let below;
             (asked, below) = self.below(epoch).await?;
             // The current epoch is always an entry.

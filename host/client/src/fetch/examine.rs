@@ -103,7 +103,8 @@ async fn fetch_witnesses(
     response: &mut Response,
     mut terms: FetchParams,
 ) -> Result<(), ClientError> {
-    let (begun, mut throttle) = (Instant::now(), response.throttle);
+    let begun = Instant::now();
+    let mut throttle = response.throttle;
     while !pending.is_empty() {
         if !throttle.is_zero() {
             sleep(throttle).await;

@@ -283,7 +283,8 @@ fn read(response: FetchResponse, version: i16, asks: &[PartitionFetch], split: S
             .map_or(PartitionResult::Missing, |data| found(data, ask, split))
     };
     let found = asks.iter().map(&mut find).collect();
-    let (is_fenced, notices_truncation) = (version >= FENCED_FROM, version >= TRUNCATION_FROM);
+    let is_fenced = version >= FENCED_FROM;
+    let notices_truncation = version >= TRUNCATION_FROM;
     let examined = HashMap::new();
     Response {
         throttle,

@@ -43,7 +43,8 @@ impl Shared {
         let Some(line) = states.line(id, generation) else { return };
         line.phase = Phase::Finding;
         line.failures = line.failures.saturating_add(1);
-        let (failures, attempts_max) = (line.failures, self.cluster.config().attempts_max);
+        let failures = line.failures;
+        let attempts_max = self.cluster.config().attempts_max;
         if failures >= attempts_max {
             let what = format!("Fetch of {}", line.partition);
             let last = why.to_owned();
@@ -143,7 +144,8 @@ fn gone_text(what: &str, topic_id: Uuid) -> String {
 }
 
 fn recreated_text(partition: &Partition, ours: Uuid, theirs: Uuid) -> String {
-    let (ours, theirs) = (id_text(ours), id_text(theirs));
+    let ours = id_text(ours);
+    let theirs = id_text(theirs);
     format!(
         "the topic of {partition} was deleted and created again: its topic id is {theirs}, expected {ours}"
     )

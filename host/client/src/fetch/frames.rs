@@ -83,7 +83,8 @@ struct Walk {
 
 impl Walk {
     fn take(&mut self, frame: &verbatim_batch::Frame<'_>) -> Result<(), Unusable> {
-        let (prefix, range) = (frame.prefix(), frame.range());
+        let prefix = frame.prefix();
+        let range = frame.range();
         let offset = prefix.base_offset;
         if prefix.magic != MAGIC {
             return Err(Unusable::Format { offset, magic: prefix.magic });
@@ -96,7 +97,8 @@ impl Walk {
         })?;
         let is_first = self.end == self.start;
         if is_first && next <= self.next.offset {
-            (self.start, self.end) = (range.end, range.end);
+            self.start = range.end;
+            self.end = range.end;
             return Ok(());
         }
         if !is_first && offset < self.next.offset {

@@ -42,7 +42,8 @@ pub(super) fn converted(records: &Bytes, place: FetchPosition) -> Result<Whole, 
     if !is_in(records) {
         return whole(records, place);
     }
-    let (mut batches, mut inflated) = (Vec::with_capacity(records.len()), 0);
+    let mut batches = Vec::with_capacity(records.len());
+    let mut inflated = 0;
     let mut frames = frames(records);
     for frame in frames.by_ref() {
         // The offset of a compressed message is that of its last record.
@@ -132,7 +133,8 @@ impl<'a> Message<'a> {
         if rest.try_get_u32().map_err(short)? != crc32fast::hash(rest) {
             return Err("its checksum is incorrect".to_owned());
         }
-        let (magic, attributes) = (rest.try_get_u8().map_err(short)?, rest.try_get_u8().map_err(short)?);
+        let magic = rest.try_get_u8().map_err(short)?;
+        let attributes = rest.try_get_u8().map_err(short)?;
         let timestamp = match magic {
             0 => NO_TIMESTAMP,
             1 => rest.try_get_i64().map_err(short)?,
@@ -149,7 +151,8 @@ impl<'a> Message<'a> {
             Ok(len) => rest.split_off(..len).map(Some).ok_or("its key or value is cut off".to_owned()),
             Err(_) => Ok(None),
         };
-        let (key, value) = (field()?, field()?);
+        let key = field()?;
+        let value = field()?;
         let is_log_append_time = magic == 1 && attributes & LOG_APPEND_TIME_BIT != 0;
         Ok(Self { offset, magic, codec, timestamp, is_log_append_time, key, value })
     }

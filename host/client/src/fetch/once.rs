@@ -74,7 +74,8 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
         Box::pin(async move {
             let mut tries = self.tries(format!("Fetch of {partition}"));
-            let (mut damaged, begun) = (None, Instant::now());
+            let mut damaged = None;
+            let begun = Instant::now();
             loop {
                 let found = self.fetch(via, partition, place, leader_epoch, how, !tries.is_first()).await;
                 let fault = match found {
@@ -133,8 +134,8 @@ impl Cluster {
                 }
                 match self.doubt_gap(partition, place.offset..end, how.wait).await.map_err(Stop::Failed)? {
                     Some(doubt) => {
-                        (via, how.wait) =
-                            (Via::Own, doubt.next_wait(partition, how.wait).map_err(Stop::Failed)?)
+                        via = Via::Own;
+                        how.wait = doubt.next_wait(partition, how.wait).map_err(Stop::Failed)?;
                     }
                     // A cluster without leader epochs cannot prove more.
                     None if fetched.proves_end || leader_epoch < 0 => return Ok(fetched),
@@ -232,7 +233,8 @@ fn once(found: PartitionResult, ask: &PartitionFetch, proves: bool) -> Result<On
                 Once::Fetched(Fetched { batches, next, leader, proves_end: false, aborted })
             }
             None => {
-                let (batches, next) = (whole.batches, whole.next);
+                let batches = whole.batches;
+                let next = whole.next;
                 Once::Fetched(Fetched { batches, next, leader, proves_end: false, aborted })
             }
         },
@@ -264,7 +266,8 @@ fn once(found: PartitionResult, ask: &PartitionFetch, proves: bool) -> Result<On
 
 /// Creates the stop for a quota that lets no data through.
 pub(super) fn starved(partition: &Partition) -> Stop {
-    let (what, last) = (format!("Fetch of {partition}"), FetchSizeLimit::STARVED.to_owned());
+    let what = format!("Fetch of {partition}");
+    let last = FetchSizeLimit::STARVED.to_owned();
     Stop::Failed(ClusterError::Unavailable { what, attempts: 1, last })
 }
 

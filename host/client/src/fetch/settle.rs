@@ -172,7 +172,8 @@ impl Shared {
         found: PartitionResult,
         is_throttled: bool,
     ) {
-        let (id, generation) = (ask.line, ask.generation);
+        let id = ask.line;
+        let generation = ask.generation;
         let Some(line) = states.line(id, generation) else { return };
         let stop = match found {
             PartitionResult::Diverging(end) => Stop::Diverging { epoch: end.epoch, end: end.end },
@@ -234,7 +235,8 @@ impl Shared {
         why: String,
         counts: bool,
     ) {
-        let (id, generation) = (ask.line, ask.generation);
+        let id = ask.line;
+        let generation = ask.generation;
         if let Some(line) = states.line(id, generation) {
             line.phase = Phase::Finding;
         }
@@ -251,8 +253,10 @@ impl Shared {
 
 fn data(states: &mut PartitionStates, ask: &PartitionFetch, next: FetchPosition, piece: Raw) {
     let Some(line) = states.line(ask.line, ask.generation) else { return };
-    (line.failures, line.bytes_wanted) = (0, 0);
-    (line.place, line.data_at) = (next, Some(Instant::now()));
+    line.failures = 0;
+    line.bytes_wanted = 0;
+    line.place = next;
+    line.data_at = Some(Instant::now());
     line.phase = Phase::Full;
     line.give(piece);
 }

@@ -28,7 +28,9 @@ pub(super) struct Inner {
 impl Inner {
     pub(super) fn new(cluster: Cluster, config: FetchConfig, read_committed: bool) -> Self {
         let rooms = FetchMemory::new(config.buffered_bytes_max);
-        let (states, ended, runtime) = (Mutex::default(), CancellationToken::new(), Handle::current());
+        let states = Mutex::default();
+        let ended = CancellationToken::new();
+        let runtime = Handle::current();
         let pace = RateLimiter::new(config.bytes_per_second);
         let shared = Shared { cluster, config, read_committed, rooms, pace, states, ended, runtime };
         Self { shared: Arc::new(shared) }
@@ -135,8 +137,11 @@ impl Shared {
         line.put(place);
         line.leader_epoch = leader_epoch;
         line.incarnation = incarnation.or(line.incarnation);
-        (line.reported, line.damaged) = (None, None);
-        (line.failures, line.bytes_wanted, line.withheld_since) = (0, 0, None);
+        line.reported = None;
+        line.damaged = None;
+        line.failures = 0;
+        line.bytes_wanted = 0;
+        line.withheld_since = None;
         let generation = line.generation;
         drop(states);
         self.find(id, generation, Duration::ZERO, false);
@@ -233,7 +238,9 @@ impl FollowedPartition {
     fn put(&mut self, place: FetchPosition) {
         self.generation = self.generation.saturating_add(1);
         self.place = place;
-        (self.piece, self.stop, self.explained) = (None, None, None);
+        self.piece = None;
+        self.stop = None;
+        self.explained = None;
         self.phase = Phase::Finding;
     }
 

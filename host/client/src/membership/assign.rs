@@ -72,7 +72,8 @@ fn by_candidates(members: &[Subscription]) -> BTreeMap<Vec<usize>, Vec<(Key<'_>,
 /// Returns the member for each of these partitions, which all candidates want. Shares differ by at most one. The larger
 /// ones go to members that would have to give up a partition otherwise, and then to those with the lowest load.
 fn divide(candidates: &[usize], partitions: &[(Key<'_>, Claim)], loads: &[usize]) -> Vec<usize> {
-    let (share, larger) = (partitions.len() / candidates.len(), partitions.len() % candidates.len());
+    let share = partitions.len() / candidates.len();
+    let larger = partitions.len() % candidates.len();
     let owned = |member| partitions.iter().filter(|(_, claim)| *claim == Claim::Owned(member)).count();
     let mut order = candidates.to_vec();
     order.sort_by_cached_key(|member| (Reverse(owned(*member) > share), loads.get(*member)));

@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 
 /// Returns the topics of the partitions that members want or still use, unless they are unknown, as during a rebalance.
 pub async fn wanted_topics(cluster: &Cluster, group: &str) -> Option<BTreeSet<String>> {
-    let (node, mut topics) = (cluster.coordinator(group).await.ok()?, BTreeSet::new());
+    let node = cluster.coordinator(group).await.ok()?;
+    let mut topics = BTreeSet::new();
     if !cluster.has_members(node, group).await.ok()? {
         return Some(topics);
     }

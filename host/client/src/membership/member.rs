@@ -95,7 +95,8 @@ impl Member {
 
     /// Takes part in all rebalances. Never returns.
     async fn rebalance(&self) {
-        let (mut line, mut failing) = (CoordinatorConnection::default(), None);
+        let mut line = CoordinatorConnection::default();
+        let mut failing = None;
         loop {
             self.rebalance_due().await;
             let begun = Instant::now();
@@ -192,8 +193,8 @@ impl Member {
                 return Err(RebalanceFailure::Again);
             }
             self.check(state, &member, response.error_code)?;
-            (state.session.member, state.session.generation) =
-                (response.member_id.clone(), Some(response.generation_id));
+            state.session.member = response.member_id.clone();
+            state.session.generation = Some(response.generation_id);
             Ok(())
         })?;
         Ok((response, patience))

@@ -122,7 +122,8 @@ impl Session {
     /// Forgets the member's id after the coordinator has done so.
     pub(super) fn forget(&mut self) {
         self.end_term();
-        (self.member, self.generation) = (StrBytes::default(), None);
+        self.member = StrBytes::default();
+        self.generation = None;
     }
 
     /// Returns true if the member is in the group and must join it again.
@@ -131,7 +132,8 @@ impl Session {
     }
 
     pub(super) fn begin_round(&mut self) {
-        (self.round, self.is_synced) = (self.round + 1, false);
+        self.round = self.round + 1;
+        self.is_synced = false;
     }
 
     /// Records an assignment that was requested at this time.
@@ -145,7 +147,9 @@ impl Session {
 
     /// Returns the circumstances of a heartbeat that is sent now, or `None` if the member has not joined.
     pub(super) fn beat(&self) -> Option<SentHeartbeat> {
-        let (member, round, is_synced) = (self.member.clone(), self.round, self.is_synced);
+        let member = self.member.clone();
+        let round = self.round;
+        let is_synced = self.is_synced;
         Some(SentHeartbeat { member, generation: self.generation?, round, is_synced, sent: Instant::now() })
     }
 
@@ -156,8 +160,9 @@ impl Session {
 
     /// Extends the term after the coordinator has accepted a heartbeat.
     pub(super) fn heard(&mut self, beat: &SentHeartbeat, is_rebalancing: bool) {
-        let (timeout, rebalance_timeout, is_current) =
-            (self.timeout(), self.rebalance_timeout(), self.is_current(beat));
+        let timeout = self.timeout();
+        let rebalance_timeout = self.rebalance_timeout();
+        let is_current = self.is_current(beat);
         self.is_synced &= !(is_current && is_rebalancing);
         let Some(tenure) =
             self.tenure.as_mut().filter(|tenure| tenure.is_confirmed || beat.sent >= tenure.settled)

@@ -146,7 +146,8 @@ async fn a_term_counts_from_the_sending_of_a_heartbeat_and_ends_for_good() {
     let beat = session.beat().unwrap();
     advance(3 * SECOND).await;
     session.heard(&beat, false);
-    let (term, late) = (session.term().unwrap().clone(), session.beat().unwrap());
+    let term = session.term().unwrap().clone();
+    let late = session.beat().unwrap();
     advance(SECOND).await;
     assert!(!term.is_running());
     session.heard(&late, false);
@@ -168,7 +169,8 @@ async fn a_term_outlasts_a_rebalance_only_within_its_timeout() {
 #[tokio::test(start_paused = true)]
 async fn only_changes_that_concern_other_members_need_a_rebalance() {
     let partitions = [0, 1].map(|index| Partition { topic: "t".to_owned(), index });
-    let (mut ledger, now) = (Ledger::default(), Instant::now());
+    let mut ledger = Ledger::default();
+    let now = Instant::now();
     partitions.iter().for_each(|partition| drop(ledger.want(partition)));
     assert_eq!(ledger.rebalance_due(now), Some(now));
     assert_eq!(ledger.subscribe(now).wanted, set(0..2));

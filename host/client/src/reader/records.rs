@@ -78,7 +78,8 @@ impl Walk {
                     self.open = None;
                 }
                 Err(reason) => {
-                    let (offset, next) = (open.header.base_offset, open.next_offset);
+                    let offset = open.header.base_offset;
+                    let next = open.next_offset;
                     self.end();
                     return Err(ReadErrorKind::Malformed { offset, next, reason });
                 }
@@ -167,7 +168,9 @@ impl OpenBatch {
                 return Err(RecordError { index: self.index, kind }.to_string());
             }
         };
-        let (delta, least, most) = (record.offset_delta, self.last_delta, self.header.last_offset_delta);
+        let delta = record.offset_delta;
+        let least = self.last_delta;
+        let most = self.header.last_offset_delta;
         if delta <= least || delta > most {
             return Err(format!(
                 "record {}: offset delta must be above {least} and at most {most}, delta=`{delta}`",

@@ -74,7 +74,9 @@ impl History {
     }
 
     fn with_data(&mut self, random: &mut Random) -> Call {
-        let (from, mut entries, mut batches) = (self.log.end, Vec::new(), Vec::new());
+        let from = self.log.end;
+        let mut entries = Vec::new();
+        let mut batches = Vec::new();
         for _ in 0..=random.index(6) {
             let gap = if random.one_in(5) { i64::try_from(random.index(9)).unwrap() } else { 0 };
             let base = self.log.end + gap;
@@ -104,7 +106,8 @@ impl History {
     /// another epoch.
     fn declare(&mut self, random: &mut Random, gap: RangeInclusive<i64>, one_in: u64) -> Vec<EpochEntry> {
         let begun = self.log.entries.last().map_or(0, |entry| entry.start + 1);
-        let (from, to) = (begun.max(*gap.start()), *gap.end());
+        let from = begun.max(*gap.start());
+        let to = *gap.end();
         if !random.one_in(one_in) || from > to {
             return Vec::new();
         }

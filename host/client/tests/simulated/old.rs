@@ -139,7 +139,8 @@ async fn remote_storage_gets_the_time_that_it_needs() {
 #[tokio::test]
 async fn questions_about_offsets_are_repeated_unless_a_permission_is_missing() {
     let brokers = Brokers::start(1, vec![Log::new(1).filled(3, 10)]).await;
-    let (cluster, partition) = (cluster(&brokers), partition(0));
+    let cluster = cluster(&brokers);
+    let partition = partition(0);
     let codes = vec![-1, 5, 6, 8, 9, 44, 56, 74, 75, 78];
     brokers.state().codes.clone_from(&codes);
     assert_eq!(cluster.list_offset(&partition, At::Latest, false).await.unwrap().unwrap().offset, 3);
@@ -155,7 +156,8 @@ async fn questions_about_offsets_are_repeated_unless_a_permission_is_missing() {
 #[tokio::test]
 async fn an_error_has_its_code_whether_it_was_retried_or_not() {
     let mut brokers = Brokers::start(1, vec![Log::new(1).filled(3, 10)]).await;
-    let (cluster, partition) = (cluster(&brokers), partition(0));
+    let cluster = cluster(&brokers);
+    let partition = partition(0);
     for code in [29, -1, 73, 9_999] {
         brokers.state().codes = vec![code; 20];
         assert_eq!(cluster.epoch_end(&partition, 0).await.unwrap_err().code(), Some(code));

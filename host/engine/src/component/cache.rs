@@ -103,7 +103,8 @@ fn read(file: &Path) -> Option<Vec<u8>> {
 
 /// Checks that only this user can write to the folder, because the host executes its content.
 fn is_ours(folder: &Metadata) -> Result<(), String> {
-    let (owner, we) = (folder.uid(), geteuid().as_raw());
+    let owner = folder.uid();
+    let we = geteuid().as_raw();
     if owner != we {
         return Err(format!("expected this process's user {we}, owner=`{owner}`"));
     }

@@ -49,7 +49,8 @@ impl Compiler {
     /// # Errors
     /// Returns errors of the operating system.
     pub fn answer(input: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
-        let (mut memory_bytes, mut module) = ([0; size_of::<u64>()], Vec::new());
+        let mut memory_bytes = [0; size_of::<u64>()];
+        let mut module = Vec::new();
         input.read_exact(&mut memory_bytes)?;
         input.read_to_end(&mut module)?;
         let memory_bytes = usize::try_from(u64::from_le_bytes(memory_bytes)).unwrap_or(usize::MAX);
@@ -66,7 +67,8 @@ impl Compiler {
             text: format!("the compiler cannot be run, program=`{}`: {error}", self.program.display()),
         })?;
         if !status.success() {
-            let (seconds, memory_bytes) = (self.seconds, self.memory_bytes);
+            let seconds = self.seconds;
+            let memory_bytes = self.memory_bytes;
             return Err(LoadError::TooCostly { seconds, memory_bytes, status: status.to_string() });
         }
         let kind = answer.pop();

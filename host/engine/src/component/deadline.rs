@@ -145,7 +145,8 @@ impl Deadline {
     /// Ends a pause. The time since `pause` is not charged to the module, up to [`MAX_PAUSED`] per call.
     /// Before the first tick there is nothing to charge.
     pub(super) fn end(&mut self, pause: Pause) {
-        let (processor, wall) = (thread_time().saturating_sub(pause.0), pause.1.elapsed());
+        let processor = thread_time().saturating_sub(pause.0);
+        let wall = pause.1.elapsed();
         self.paused = self.paused.saturating_add(wall);
         if self.paused > MAX_PAUSED {
             return;
@@ -163,7 +164,8 @@ impl Deadline {
 
     /// Handles a tick. Returns false if the time is up.
     pub(super) fn tick(&mut self, more: HandedOver) -> bool {
-        let (processor, wall) = (thread_time(), Instant::now());
+        let processor = thread_time();
+        let wall = Instant::now();
         let (processor_begun, wall_begun) = *self.begun.get_or_insert((processor, wall));
         let bytes = self.handed_over.saturating_add(more.records).saturating_add(more.settings);
         let budget = self.allowance.budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));

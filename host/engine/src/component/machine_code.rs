@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn any_damage_is_noticed() {
-        let (module, other) = (Digest::of(b"module"), Digest::of(b"other"));
+        let module = Digest::of(b"module");
+        let other = Digest::of(b"other");
         let code = [7; 100];
         let whole = [&checksum(module, &code)[..], &code].concat();
         assert!(MachineCode::read(whole.clone(), module).is_some());

@@ -135,7 +135,8 @@ impl Module {
     /// # Errors
     /// Fails if the module no longer starts, although it did when it was loaded.
     pub fn instance<P: Partition>(&self) -> Result<Instance<P>, Failure> {
-        let (engine, description) = (self.shared.engine.clone(), self.inspect().description.clone());
+        let engine = self.shared.engine.clone();
+        let description = self.inspect().description.clone();
         let running = Stack::take()?.run(|| match &self.shared.linked {
             Linked::Admission(linked) => {
                 Sandbox::start(engine, Arc::clone(linked), description.clone()).map(Running::Admission)
@@ -155,7 +156,8 @@ impl Module {
     /// # Errors
     /// Returns the module's explanation of what is wrong with the keys, or the reason why the module failed.
     pub fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        let (engine, keys) = (&self.shared.engine, &without_mode(&self.inspect().description.name, keys)?);
+        let engine = &self.shared.engine;
+        let keys = &without_mode(&self.inspect().description.name, keys)?;
         Stack::take()?.run(|| match &self.shared.linked {
             Linked::Admission(linked) => sandbox::check_configuration(engine, linked, keys),
             Linked::Rule(linked) => {
@@ -186,7 +188,8 @@ impl Module {
         since_ms: i64,
     ) -> Result<Vec<u32>, String> {
         let Some((registry, registries)) = self.registry(keys) else { return Ok(Vec::new()) };
-        let (registry, subject) = (registry.clone(), Some(subject.to_owned()));
+        let registry = registry.clone();
+        let subject = Some(subject.to_owned());
         let question =
             Question { registry, subject, since_ms, wanted: Wanted::Versions, ..Question::default() };
         let begun = Instant::now();
@@ -312,7 +315,8 @@ pub fn supports_contract_version(version: &str) -> bool {
 /// Returns the part that two compatible versions share: the major version and, before 1.0, the minor version.
 fn compatible(version: &str) -> Option<(u64, u64)> {
     let mut numbers = version.split('.').map(|number| number.parse().ok());
-    let (major, minor) = (numbers.next()??, numbers.next()??);
+    let major = numbers.next()??;
+    let minor = numbers.next()??;
     Some(if major == 0 { (0, minor) } else { (major, 0) })
 }
 

@@ -89,7 +89,8 @@ impl Rule {
         findings: &mut Findings,
     ) -> Judged<Box<dyn Partition>> {
         self.refused.clear();
-        (self.trapped_on, self.awaited) = (None, None);
+        self.trapped_on = None;
+        self.awaited = None;
         let live = self.live.take().map_or_else(|| Live::new(&self.engine, &self.linked), Ok);
         let mut live = match live {
             Ok(live) => live,
@@ -100,7 +101,10 @@ impl Rule {
         self.trace = self.trace.refilled(call.request.now_ms);
         live.take_lines().iter().filter(|_| self.trace.take()).for_each(|line| partition.trace(line));
         match appends {
-            Err(Denied::Failed(_)) => (self.configured, self.refused) = (None, Vec::new()),
+            Err(Denied::Failed(_)) => {
+                self.configured = None;
+                self.refused = Vec::new();
+            }
             _ => self.live = Some(live),
         }
         let verdict = appends.map(|appends| plan_of(&call, appends));

@@ -36,7 +36,8 @@ impl Linked {
         let membership = has("membership").then(|| membership::GuestIndices::new(&pre).map_err(missing));
         let configuration =
             has("configuration").then(|| configuration::GuestIndices::new(&pre).map_err(missing));
-        let (membership, configuration) = (membership.transpose()?, configuration.transpose()?);
+        let membership = membership.transpose()?;
+        let configuration = configuration.transpose()?;
         let packed_path =
             has("packed-path").then(|| packed_path::GuestIndices::new(&pre).map_err(missing)).transpose()?;
         Ok(Self { pre, produce_path, packed_path, membership, configuration })
@@ -222,7 +223,8 @@ impl Live {
             return Ok(may_join(replica, replica_end, position));
         };
         let _running = begin(&self.engine, &mut self.store, Handed::default(), 0);
-        let (replica, position) = (convert::replica(replica), convert::position(position));
+        let replica = convert::replica(replica);
+        let position = convert::position(position);
         let answer = membership.call_may_join(&mut self.store, replica, replica_end, position);
         answer.map(|answer| answer.map_err(bounded)).map_err(|error| failure(self.store.data(), &error))
     }
@@ -248,8 +250,9 @@ type Answer = wasmtime::Result<Result<(), types::Refusal>>;
 
 fn call_typed(path: &produce_path::Guest, store: &mut Store<State>, stage: Stage) -> Answer {
     let call = stage.call();
-    let (policy, position, request) =
-        (convert::policy(&call.policy), convert::position(&call.position), convert::request(&call.request));
+    let policy = convert::policy(&call.policy);
+    let position = convert::position(&call.position);
+    let request = convert::request(&call.request);
     let entries: Vec<_> = call.entries.iter().copied().map(convert::epoch_entry).collect();
     let batches: Vec<_> = call.batches.iter().map(|batch| convert::batch(&batch.facts)).collect();
     store.data_mut().stage = Some(stage);

@@ -43,7 +43,8 @@ impl State {
 
     /// Checks that a text passed to the host is within the limit.
     pub(super) fn check_text(&self, text: &str) -> wasmtime::Result<()> {
-        let (len, most) = (text.len(), self.handover_bytes);
+        let len = text.len();
+        let most = self.handover_bytes;
         wasmtime::ensure!(len <= most, "a text may have at most {most} bytes, length=`{len}`");
         Ok(())
     }

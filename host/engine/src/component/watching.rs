@@ -34,7 +34,8 @@ impl Watching {
         partition: P,
         module: impl FnOnce(Call, P) -> (Judged<P>, Findings),
     ) -> (Judged<P>, Findings) {
-        let (begun, all) = (Instant::now(), data_records(&call));
+        let begun = Instant::now();
+        let all = data_records(&call);
         if self.rests_until.is_some_and(|until| begun < until) {
             let mut findings = Findings::default();
             findings.count(Outcome::Skip, "the module has just failed".to_owned(), all);

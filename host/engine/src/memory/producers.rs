@@ -75,7 +75,8 @@ impl Producers {
         state.last_timestamp = header.max_timestamp;
         if let Some((aborts, coordinator_epoch)) = marker {
             state.coordinator_epoch = coordinator_epoch.unwrap_or(state.coordinator_epoch);
-            let (producer_id, last_offset) = (header.producer_id, header.base_offset);
+            let producer_id = header.producer_id;
+            let last_offset = header.base_offset;
             if let Some(first_offset) = state.open_transaction.take().filter(|_| aborts) {
                 self.aborted.push(Aborted { producer_id, first_offset, last_offset });
             }

@@ -113,7 +113,8 @@ impl Default for SlotSettings {
 impl SlotSettings {
     /// Returns the time `elapsed` ago by both clocks, limited by the clocks' ranges.
     fn past(&self, elapsed: Duration) -> (SystemTime, Instant) {
-        let (wall, own) = (SystemTime::now(), (self.clock)());
+        let wall = SystemTime::now();
+        let own = (self.clock)();
         (wall.checked_sub(elapsed).unwrap_or(wall), own.checked_sub(elapsed).unwrap_or(own))
     }
 }

@@ -21,7 +21,8 @@ pub(super) fn plan(
     let (stored, rest) = settled.split_at_checked(run).unwrap_or((settled, &[]));
     let duplicates = duplicates(stored, partition)?;
     if let (Some(last), false) = (duplicates.last(), rest.is_empty()) {
-        let (end, next) = (call.position.end, last.next_offset);
+        let end = call.position.end;
+        let next = last.next_offset;
         if next != end {
             let text = format!("stored leading batches must end at the log end {end}, they end at `{next}`");
             return Err(Broken::new(Invariant::Offsets, text));
@@ -161,7 +162,8 @@ impl Walk {
     fn batch_epoch(&mut self, index: u32, entry: EpochEntry) -> Result<(), Broken> {
         match self.last {
             Some(last) if entry.epoch < last.epoch => {
-                let (last, epoch) = (last.epoch, entry.epoch);
+                let last = last.epoch;
+                let epoch = entry.epoch;
                 let text = format!("batch {index} follows epoch {last}, leader epoch=`{epoch}`");
                 Err(Broken::new(Invariant::Epochs, text))
             }
@@ -193,7 +195,9 @@ impl Walk {
         let end = call.request.end_to.map_or(self.end, |to| to.max(self.end));
         while let Some(entry) = self.declared.pop() {
             if entry.start < self.end || entry.start > end {
-                let (epoch, from, start) = (entry.epoch, self.end, entry.start);
+                let epoch = entry.epoch;
+                let from = self.end;
+                let start = entry.start;
                 let text = format!("epoch {epoch} must begin from {from} to {end}, start=`{start}`");
                 return Err(Broken::new(Invariant::Epochs, text));
             }
@@ -230,7 +234,8 @@ impl Walk {
 
 /// Checks I3 and I8: the batch is not modified.
 fn own_place(Settled { index, batch, .. }: Settled<'_>, placement: Placement) -> Result<(i64, i32), Broken> {
-    let (base, epoch) = (batch.facts.header.base_offset, batch.facts.header.leader_epoch);
+    let base = batch.facts.header.base_offset;
+    let epoch = batch.facts.header.leader_epoch;
     if placement.base_offset != base {
         let text =
             format!("batch {index} must keep its own offset {base}, base offset=`{}`", placement.base_offset);

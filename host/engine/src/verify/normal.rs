@@ -134,7 +134,8 @@ fn duplicate(
 /// Checks I2 and returns the epoch's entry if the history does not contain it yet.
 fn entry(call: &Call, appends: &[Placed]) -> Result<Option<EpochEntry>, Broken> {
     let Some(first) = appends.first() else { return Ok(None) };
-    let (epoch, start) = (first.header.leader_epoch, first.header.base_offset);
+    let epoch = first.header.leader_epoch;
+    let start = first.header.base_offset;
     match call.position.last_entry {
         Some(last) if last.epoch == epoch => Ok(None),
         Some(last) if last.epoch > epoch => {

@@ -148,7 +148,8 @@ fn both_decide_equally_about_membership() {
 #[test]
 fn random_requests_are_judged_alike() {
     let mut random = Random::announced();
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for _ in 0..200 {
         let mut pair = Pair::new(if random.below(2) == 0 { exact() } else { normal() });
         pair.memory.policy.rewind_truncate = random.below(4) > 0;

@@ -80,7 +80,8 @@ fn produce(
 
 #[test]
 fn hidden_bytes_are_removed_if_the_topic_allows_rewriting() {
-    let (came, clean) = (batch(HIDDEN), batch(b""));
+    let came = batch(HIDDEN);
+    let clean = batch(b"");
     for is_exact in [true, false] {
         let memory = || if is_exact { exact() } else { normal() };
         let (stored, verdict) = produce(topic(memory(), true), READS, &came);

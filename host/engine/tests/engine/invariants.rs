@@ -245,7 +245,9 @@ fn a_normal_duplicate_is_found_by_its_producer() {
 #[test]
 fn an_empty_log_restarts_below_its_end() {
     let mut memory = exact();
-    (memory.start, memory.end, memory.high_watermark) = (100, 100, 100);
+    memory.start = 100;
+    memory.end = 100;
+    memory.high_watermark = 100;
     let request = tagged(&memory, (200, 3));
     let (after, verdict) = judge(memory.clone(), place_all, request, &[], &[batch(95, 3, 10)]);
     verdict.unwrap();

@@ -249,7 +249,8 @@ fn no_batch_is_settled_twice_by_rewriting_it() {
 /// one differs.
 #[test]
 fn a_retry_is_recognised_by_the_received_batch() {
-    let (came, plain) = (batch(Codec::Gzip, &CAME), records(&CAME[..1]));
+    let came = batch(Codec::Gzip, &CAME);
+    let plain = records(&CAME[..1]);
     let second =
         BatchBuilder::new(121).leader_epoch(5).record(NewRecord::new(0, 1).value(b"kept")).build().unwrap();
     let batches = [came.clone(), second.clone()];

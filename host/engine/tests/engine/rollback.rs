@@ -33,8 +33,11 @@ impl Swapped {
 
     /// Creates a slot that starts with this module.
     fn started(module: &Module, before: Option<Before>) -> Self {
-        let (clock_ms, events) = (Arc::new(AtomicU64::new(0)), Arc::<Mutex<Vec<Event>>>::default());
-        let (clock, log, began) = (Arc::clone(&clock_ms), Arc::clone(&events), Instant::now());
+        let clock_ms = Arc::new(AtomicU64::new(0));
+        let events = Arc::<Mutex<Vec<Event>>>::default();
+        let clock = Arc::clone(&clock_ms);
+        let log = Arc::clone(&events);
+        let began = Instant::now();
         let settings = SlotSettings {
             first: 1,
             before,
@@ -87,7 +90,8 @@ fn three_requests_from_two_partitions_are_enough() {
     assert!(swapped.ask(Behaviour::SettlesNothing, &["c"]).is_err(), "the answer stays what it is");
     assert_eq!(swapped.outcome(), (1, 3, 3));
 
-    let (failed, back) = (swapped.slot.previous().unwrap(), swapped.slot.current());
+    let failed = swapped.slot.previous().unwrap();
+    let back = swapped.slot.current();
     assert_eq!((failed.number(), back.number()), (2, 3));
     assert_eq!(back.digest(), exact_mirroring().inspect().digest);
     let why = &failed.rolled_back().unwrap().why;
@@ -132,7 +136,8 @@ fn a_refusal_by_the_previous_generation_is_not_a_failure() {
 fn one_poisoned_batch_is_never_enough_evidence() {
     let mut swapped = Swapped::new(exact_mirroring(), hostile());
     for round in 0..20 {
-        let (x, y) = (format!("x{round}"), format!("y{round}"));
+        let x = format!("x{round}");
+        let y = format!("y{round}");
         for behaviour in FAILING {
             swapped.ask(behaviour, &["poison"]).unwrap_err();
             swapped.ask(behaviour, &["poison", &x]).unwrap_err();
@@ -282,7 +287,8 @@ fn many_threads_cause_a_single_rollback() {
     let together = Barrier::new(8);
     std::thread::scope(|scope| {
         for thread in 0..8 {
-            let (mut follower, together) = (swapped.slot.follower(), &together);
+            let mut follower = swapped.slot.follower();
+            let together = &together;
             scope.spawn(move || {
                 together.wait();
                 for round in 0..50 {
@@ -305,7 +311,8 @@ fn many_threads_cause_a_single_rollback() {
 fn the_previous_generation_reads_all_records_again() {
     let slot = Slot::new("policy", exact_mirroring().clone());
     let mut follower = slot.follower();
-    let (read, started_over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let read = Arc::new(AtomicUsize::new(0));
+    let started_over = Arc::new(AtomicUsize::new(0));
     slot.switch(hostile().clone(), Cause::Swap);
     let mut memory = exact();
     memory.policy.partition = Behaviour::ReadsAndTraps.partition();

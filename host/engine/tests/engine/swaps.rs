@@ -106,7 +106,8 @@ fn a_slot_rolls_back_once_and_keeps_its_history() {
 #[test]
 fn every_call_is_judged_by_one_generation_and_none_after_a_swap_by_an_older_one() {
     let slot = Slot::new("policy", exact_mirroring().clone());
-    let (answered, done) = (AtomicU64::new(1), AtomicBool::new(false));
+    let answered = AtomicU64::new(1);
+    let done = AtomicBool::new(false);
     let mut generations = vec![slot.current()];
     let calls: u64 = std::thread::scope(|scope| {
         let judge = || {

@@ -42,12 +42,14 @@ impl Brokers {
 
     /// Finds out which addresses a first wave to this cluster would add, without opening a port.
     pub(crate) fn foresee_aliases(&self, role: Role, listener: &Protection) -> Aliases {
-        let (state, mut found) = (self.state(), Aliases::default());
+        let state = self.state();
+        let mut found = Aliases::default();
         let ids = state.aliases(role);
         for (slot, id) in
             slots::assign(&state.slots, &Slots::new(), &ids).into_iter().filter(|(_, id)| ids.contains(id))
         {
-            let (host, real) = (self.host_of(id), broker_ids::real(id).unwrap_or(id));
+            let host = self.host_of(id);
+            let real = broker_ids::real(id).unwrap_or(id);
             if state.nodes.keys().any(|(_, other)| *other == id) {
                 found.problems.push(format!(
                     "the alias {id} of broker {real} is the id of another broker; migrate without --wave"

@@ -19,7 +19,8 @@ pub(super) async fn find(shared: &Shared, port: u16, name: Option<&str>, client:
     };
     let is_due = || shared.unknown_names.is_due(name.map(str::to_owned));
     let Some(id) = name.and_then(|name| names.id_in(name)) else {
-        let (pattern, bootstrap) = (names.to_string(), brokers.host.as_str());
+        let pattern = names.to_string();
+        let bootstrap = brokers.host.as_str();
         match name {
             Some(name) if !name.eq_ignore_ascii_case(bootstrap.trim_end_matches('.')) && is_due() => {
                 tracing::warn!(

@@ -162,8 +162,9 @@ impl<'a> Forwarder<'a> {
         if frame.key == TXN_OFFSET_COMMIT && self.is_librdkafka {
             self.listing.iter().for_each(Listing::mark_fragile);
         }
-        let (Frame { key, version, .. }, gate, translates) =
-            (&frame, &self.shared.switch.gate, self.shared.translates());
+        let Frame { key, version, .. } = &frame;
+        let gate = &self.shared.switch.gate;
+        let translates = self.shared.translates();
         let is_offered = |api: &&Api| {
             api.versions.contains(version)
                 && (api.key != api::PRODUCE || *version >= ApiKey::Produce.api().min)
@@ -322,7 +323,8 @@ impl<'a> Forwarder<'a> {
         parts: Vec<(BrokerId, impl Buf)>,
         mut sent: Forwarded<'a>,
     ) -> Result<(), Closed> {
-        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !sent.api.only_reads()));
+        let shared = self.shared;
+        let pass = sent.pass.clone().filter(|_| !sent.api.only_reads());
         sent.brokers = parts.iter().map(|(node, _)| *node).collect();
         sent.application = Arc::clone(&self.noted_as);
         for (role, _) in &sent.brokers {

@@ -157,7 +157,9 @@ impl<'a> Responder<'a> {
         request: &Forwarded<'a>,
         mut length: usize,
     ) -> Result<(Bytes, Vec<Reserved<'a>>), Closed> {
-        let (mut frames, mut reserved, mut others) = (Vec::new(), Vec::new(), request.brokers.iter().skip(1));
+        let mut frames = Vec::new();
+        let mut reserved = Vec::new();
+        let mut others = request.brokers.iter().skip(1);
         loop {
             reserved.push(self.client.reserve(length).await?);
             let frame = self.whole(length).await?;
@@ -192,7 +194,8 @@ impl<'a> Responder<'a> {
         if let Some(pass) = request.pass.as_ref().filter(|_| !request.api.only_reads()) {
             self.throttling.note_change(&request.application, pass.admitted);
         }
-        let (length, key) = (self.length(*first).await?, request.api.key);
+        let length = self.length(*first).await?;
+        let key = request.api.key;
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
         let translated = request.api.shapes().filter(|_| self.shared.translates());
         // The broker has chosen the records before it sends the length, so a later switch does not concern them.
@@ -218,8 +221,8 @@ impl<'a> Responder<'a> {
     }
 
     async fn pass_on_whole(&mut self, request: &Forwarded<'a>, mut frame: Bytes) -> Result<(), Closed> {
-        let (is_late, translated) =
-            (self.is_late(request)?, request.api.shapes().filter(|_| self.shared.translates()));
+        let is_late = self.is_late(request)?;
+        let translated = request.api.shapes().filter(|_| self.shared.translates());
         let changing = translated.and(ApiKey::from_number(request.api.key));
         for topic in changing.map(|key| uses::changed(key, request.version, &frame)).unwrap_or_default() {
             self.shared.switch.usage.note_access(&request.application, Operation::Write, &topic);
@@ -263,7 +266,8 @@ impl<'a> Responder<'a> {
                 self.throttling.note_response(response.number(field::THROTTLE_TIME_MS).unwrap_or(0));
             }
         }
-        let (shared, usage) = (self.shared, &self.shared.switch.usage);
+        let shared = self.shared;
+        let usage = &self.shared.switch.usage;
         match ApiKey::from_number(request.api.key) {
             Some(ApiKey::Produce) => {
                 translation::producers::note_stored(shared, &request.first_batches, response);
@@ -339,7 +343,8 @@ impl<'a> Responder<'a> {
         }
         check_order(request, &piece)?;
         let head = i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
-        let (mut head, mut left) = (&head[..], length);
+        let mut head = &head[..];
+        let mut left = length;
         while piece.len() < left {
             let ready = pieces.as_mut().map_or(Ok(piece.len()), |pieces| pieces.translate(&mut piece));
             let ready = ready.map_err(|error| malformed(request, error))?;
@@ -375,7 +380,8 @@ impl<'a> Responder<'a> {
 
     /// Reads once, until the buffer has at most this length.
     async fn read(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), Closed> {
-        let (room, stall_max) = (length.saturating_sub(buffer.len()), self.shared.limits.stall_max);
+        let room = length.saturating_sub(buffer.len());
+        let stall_max = self.shared.limits.stall_max;
         match timeout(stall_max, self.broker()?.read_buf(&mut buffer.limit(room))).await {
             Ok(Ok(1..)) => Ok(()),
             Ok(Ok(0)) => Err(lost(io::ErrorKind::UnexpectedEof.into())),

@@ -95,7 +95,8 @@ impl<'a> Session<'a> {
 
     async fn ask_versions(&mut self, era: &Era) -> Result<ApiVersionsResponse, Closed> {
         self.follow(era).await;
-        let (side, mut problem) = (self.shared.side(era), NO_BROKER.to_owned());
+        let side = self.shared.side(era);
+        let mut problem = NO_BROKER.to_owned();
         for broker in self.candidates(era) {
             match side.versions.of(&side.cluster, broker.id).await {
                 Ok(response) => {
@@ -161,7 +162,8 @@ impl<'a> Session<'a> {
             self.patience = detours::PATIENCE;
             // Keep the connections if some topics have not moved: writes on a new connection could overtake earlier
             // ones.
-            let (home, keeps_names) = (self.shared.side(&eras.rest).role, eras.are_several());
+            let home = self.shared.side(&eras.rest).role;
+            let keeps_names = eras.are_several();
             self.retire(|role| !keeps_names || eras.away.is_none() && role != home).await;
         }
         let Some(last) = self.pools.values().filter_map(|pool| pool.last_use()).max() else { return };
@@ -185,7 +187,8 @@ impl<'a> Session<'a> {
 
     /// Closes the connections to a substitute once the port's own broker is available.
     async fn follow(&mut self, era: &Era) {
-        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let brokers = &self.shared.brokers;
+        let role = self.shared.side(era).role;
         let is_replaced = |chosen: &Broker| {
             brokers.behind(role, self.entrance).is_some_and(|own| own.id != chosen.id)
                 && !brokers.has_left(role, self.entrance)
@@ -200,7 +203,8 @@ impl<'a> Session<'a> {
 
     /// Returns the brokers that may serve the client, in the order in which to try them.
     fn candidates(&mut self, era: &Era) -> Vec<Broker> {
-        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let brokers = &self.shared.brokers;
+        let role = self.shared.side(era).role;
         let own = brokers.behind(role, self.entrance);
         if let Some(chosen) = self.chosen.get(&role) {
             return vec![chosen.clone()];
@@ -225,7 +229,8 @@ impl<'a> Session<'a> {
 
     /// Returns true if the client's broker is the first of several running ones.
     pub(super) fn is_for_first_of_several(&self, era: &Era) -> bool {
-        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let brokers = &self.shared.brokers;
+        let role = self.shared.side(era).role;
         let running = Vec::from_iter(brokers.status(role).into_iter().filter(|one| one.is_running));
         matches!((&*running, brokers.behind(role, self.entrance)), ([first, _, ..], Some(own)) if first.id == own.id)
     }
@@ -237,7 +242,8 @@ impl<'a> Session<'a> {
 
     /// Returns true if the broker of its port has left this cluster, rather than belonging to the other one.
     pub(super) fn has_lost_its_broker(&self, era: &Era) -> bool {
-        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        let brokers = &self.shared.brokers;
+        let role = self.shared.side(era).role;
         brokers.has_left(role, self.entrance)
             && (self.switches == 0 || brokers.behind(role, self.entrance).is_some())
     }
@@ -245,7 +251,8 @@ impl<'a> Session<'a> {
     /// Shows the result of a login on the status page.
     fn reported<T>(&self, era: &Era, connected: Result<T, ClientError>) -> Result<T, ClientError> {
         let Shared { counters, refusals, problems, .. } = self.shared;
-        let (logins, user) = (&self.shared.side(era).logins, self.client.principal.name());
+        let logins = &self.shared.side(era).logins;
+        let user = self.client.principal.name();
         match &connected {
             Ok(_) => {
                 logins.note_success(user);
@@ -280,7 +287,8 @@ impl<'a> Session<'a> {
     }
 
     async fn connect(&mut self, era: &Era) -> Result<(), ClientError> {
-        let (role, security) = (self.shared.side(era).role, self.security(self.shared.side(era))?);
+        let role = self.shared.side(era).role;
+        let security = self.security(self.shared.side(era))?;
         if let Some(pool) = self.pools.get_mut(&role) {
             pool.set_security(security);
             return Ok(());

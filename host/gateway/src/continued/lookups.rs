@@ -39,7 +39,8 @@ impl Continued {
     }
 
     async fn look_up_once(&self, era: &Era, needed: &BTreeSet<Key>, likely: &BTreeSet<Key>) {
-        let (needed, mut likely) = (by_leader(era, needed, false).await, by_leader(era, likely, false).await);
+        let needed = by_leader(era, needed, false).await;
+        let mut likely = by_leader(era, likely, false).await;
         let asked = needed.into_iter().map(|(leader, mut keys)| {
             keys.extend(likely.remove(&leader).unwrap_or_default());
             self.look_up_at(era, leader, keys)

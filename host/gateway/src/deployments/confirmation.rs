@@ -19,7 +19,8 @@ const LOAD_MAX: Duration = Duration::from_secs(10 * 60);
 /// Waits for all changes that were written before this call. Fails if a gateway cannot load the `module`.
 pub(super) async fn wait(side: &Side, module: Option<&str>, requester: &dyn Requester) -> anyhow::Result<()> {
     let revision = side.read_table().await?.revision;
-    let (begun, mut is_explained) = (Instant::now(), false);
+    let begun = Instant::now();
+    let mut is_explained = false;
     loop {
         let has_expired = begun.elapsed() > timings().lease_expiry();
         let (behind, current): (Vec<_>, Vec<_>) =

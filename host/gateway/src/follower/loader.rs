@@ -39,7 +39,8 @@ impl Loader {
                 Ok(load) => self.loads.record(name, load),
             }
         }
-        let (deployments, mut missing) = (&table.modules.deployments, BTreeMap::new());
+        let deployments = &table.modules.deployments;
+        let mut missing = BTreeMap::new();
         self.loads.retain(|name| deployments.contains_key(name));
         for (name, deployment) in deployments {
             let state = match self.loads.of(name, deployment).map(|load| &load.error) {
@@ -49,8 +50,10 @@ impl Loader {
             };
             missing.insert(name.clone(), state);
             if self.running.is_none() && self.loads.is_due(name, deployment) {
-                let (modules, table, module, deployment) =
-                    (Arc::clone(modules), Arc::clone(table), name.clone(), deployment.clone());
+                let modules = Arc::clone(modules);
+                let table = Arc::clone(table);
+                let module = name.clone();
+                let deployment = deployment.clone();
                 let (result, load) = oneshot::channel();
                 tokio::task::spawn_blocking(move || {
                     _ = result.send(Load::run(

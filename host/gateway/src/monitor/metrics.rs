@@ -209,8 +209,10 @@ pub(super) fn write_logins(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt:
 }
 
 pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    let (gate, holds) = (&shared.switch.gate, shared.switch.holds());
-    let (era, stage) = (gate.era(), gate.stage());
+    let gate = &shared.switch.gate;
+    let holds = shared.switch.holds();
+    let era = gate.era();
+    let stage = gate.stage();
     out.family(&STAGE, |series| {
         Stage::ALL.into_iter().try_for_each(|one| series.number(&[one.name()], (one == stage).into()))
     })?;

@@ -56,7 +56,8 @@ impl Enlarged {
                     self.0.remove(&partition);
                 } else if limit.is_none_or(|limit| growth.len > limit) {
                     let batch = shared.admission.run(move |_| smaller(&batch).unwrap_or(batch)).await?;
-                    (growth.len, data.records) = (batch.len(), Some(batch));
+                    growth.len = batch.len();
+                    data.records = Some(batch);
                     if request.acks == 0 && limit.is_some_and(|limit| growth.len > limit) {
                         growth.report(shared, &partition.topic);
                     }

@@ -102,16 +102,19 @@ impl Judged {
     /// Returns `None` if the topic has nothing more to judge, and false if the batch is left to the next turn.
     fn judge_next(&mut self, judge: impl Fn(&Write) -> Option<Verdict>) -> Option<bool> {
         let topic = self.request.topic_data.get_mut(self.next.0)?;
-        let (rules, data) =
-            (self.rules.topics.get(topic.name.as_str())?, topic.partition_data.get_mut(self.next.1)?);
+        let rules = self.rules.topics.get(topic.name.as_str())?;
+        let data = topic.partition_data.get_mut(self.next.1)?;
         if self.refused.batches.get(&data.index).is_some_and(|batch| batch.topic == topic.name) {
             return Some(true);
         }
         let partition = Partition { topic: topic.name.to_string(), index: data.index };
         let records = data.records.clone().unwrap_or_default();
-        let (received_len, unfetched) = (records.len(), self.unfetched.take());
+        let received_len = records.len();
+        let unfetched = self.unfetched.take();
         let asked = rules.selection.clone().map(|selection| {
-            let (acks, api_version, arrival_ms) = (self.request.acks, self.api_version, self.arrival.1);
+            let acks = self.request.acks;
+            let api_version = self.api_version;
+            let arrival_ms = self.arrival.1;
             judge(&Write {
                 selection,
                 partition: partition.clone(),
@@ -138,7 +141,8 @@ impl Judged {
                 if batch.len() > received_len {
                     self.enlarged.0.insert(partition, Growth { modules, received_len, len: batch.len() });
                 }
-                (data.records, self.changed) = (Some(batch), self.changed + 1);
+                data.records = Some(batch);
+                self.changed = self.changed + 1;
             }
             Err(Refusal { awaited: Some(awaited), .. }) => self.awaited = Some(awaited),
             Err(mut refusal) => {

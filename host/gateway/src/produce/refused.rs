@@ -70,8 +70,8 @@ impl Refused {
         }
         let stand_in = self.batches.keys().next().map_or(i32::MAX, |lowest| lowest.saturating_sub(1));
         let empty = BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default();
-        let (index, records) =
-            (std::mem::replace(&mut data.index, stand_in), data.records.replace(empty.into()));
+        let index = std::mem::replace(&mut data.index, stand_in);
+        let records = data.records.replace(empty.into());
         self.batches.insert(
             stand_in,
             RefusedBatch { topic: topic.clone(), index, records: records.unwrap_or_default(), answer },

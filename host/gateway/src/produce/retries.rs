@@ -60,13 +60,16 @@ impl Log<'_> {
         }
         // All further answers must come from one leader.
         let epoch = self.cluster.partition(self.partition, true).await?.leader_epoch;
-        let (mut end, mut step) = (self.latest(epoch, DEBUGGER).await?, FIRST_STEP);
+        let mut end = self.latest(epoch, DEBUGGER).await?;
+        let mut step = FIRST_STEP;
         while self.latest(epoch, CONSUMER).await? < end {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let start = offset(self.cluster, self.partition, At::Earliest).await?;
         while end > start && search.continues_after(earlier) {
-            let (from, mut own, mut bytes) = (end.saturating_sub(step).max(start), Vec::new(), 0);
+            let from = end.saturating_sub(step).max(start);
+            let mut own = Vec::new();
+            let mut bytes = 0;
             let mut next = FetchPosition { offset: from, last_epoch: -1 };
             while next.offset < end && search.continues_after(earlier) {
                 let fetched = self.cluster.fetch_once(self.partition, next, epoch, FETCH).await;
@@ -82,7 +85,8 @@ impl Log<'_> {
                 next.offset = if fetched.batches.is_empty() { end } else { fetched.next.offset };
             }
             own.iter().rev().for_each(|header| search.look_at(header));
-            (end, step) = (from, if bytes < STEP_BYTES { step.saturating_mul(4) } else { (step / 2).max(1) });
+            end = from;
+            step = if bytes < STEP_BYTES { step.saturating_mul(4) } else { (step / 2).max(1) };
         }
         Ok(())
     }

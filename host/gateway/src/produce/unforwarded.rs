@@ -30,8 +30,8 @@ impl Unforwarded {
                 else {
                     continue;
                 };
-                let (header, following) =
-                    (batch.header, self.0.remove(&(partition, batch.header.producer_id)));
+                let header = batch.header;
+                let following = self.0.remove(&(partition, batch.header.producer_id));
                 // Under a new epoch, Java sends new batches before it repeats those that it has renumbered.
                 if header.base_sequence > 0
                     && following

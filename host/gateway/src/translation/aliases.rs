@@ -42,7 +42,8 @@ pub(crate) fn for_client(
     role: Role,
     mut frame: Bytes,
 ) -> Result<Bytes, ShapeError> {
-    let (Forwarded { api, version, eras, .. }, brokers) = (request, &shared.brokers);
+    let Forwarded { api, version, eras, .. } = request;
+    let brokers = &shared.brokers;
     let is_away = role != shared.side(&eras.rest).role;
     if let Some(shape) = addresses::shape(api.key, *version) {
         frame = addresses::replace((shape, *version), frame, |id, host, port| {
@@ -81,7 +82,8 @@ fn change_throttled_replicas(message: &mut Fields, change: impl Fn(i32) -> i32) 
         let (partition, id) = text.split_once(':')?;
         Some(format!("{partition}:{}", change(id.trim().parse().ok()?)))
     };
-    let (mut is_throttle, mut values) = (false, Vec::new());
+    let mut is_throttle = false;
+    let mut values = Vec::new();
     for one in message.all(&[field::NAME, field::VALUE]) {
         match one.name {
             field::NAME => is_throttle = one.text().ends_with(".replication.throttled.replicas"),

@@ -25,7 +25,8 @@ impl Exchange<'_, '_> {
         let earlier = group.commits(member).await;
         let sent = by_partition(&request, field::COMMITTED_OFFSET);
         // Each outdated offset goes to a partition that cannot exist, so that the broker still checks the permissions.
-        let (mut stand_ins, mut indexes) = (BTreeSet::new(), Vec::new());
+        let mut stand_ins = BTreeSet::new();
+        let mut indexes = Vec::new();
         for (Partition { topic, index }, offset) in &sent {
             let last = earlier.as_ref().and_then(|earlier| earlier.get(topic)?.get(index));
             let is_outdated = last.is_some_and(|last| offset < last);
@@ -45,7 +46,9 @@ impl Exchange<'_, '_> {
             return Ok(None);
         }
         let Some(earlier) = earlier else { return Ok(Some(response)) };
-        let (sent, mut commits, mut results) = (BTreeMap::from_iter(sent), earlier.clone(), Vec::new());
+        let sent = BTreeMap::from_iter(sent);
+        let mut commits = earlier.clone();
+        let mut results = Vec::new();
         for (partition, code) in by_partition(&response, field::ERROR_CODE) {
             if stand_ins.contains(&partition) {
                 let is_expected = code == i64::from(ErrorCode::UnknownTopicOrPartition.number());

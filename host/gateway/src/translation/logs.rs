@@ -51,10 +51,15 @@ pub(crate) fn for_client(eras: &Eras, key: i16, response: &mut Fields) {
 
 /// Changes the fields with this name, each by the era of its topic.
 fn change_epochs(eras: &Eras, message: &mut Fields, name: &str, change: impl Fn(u16, i64) -> i64) {
-    let (mut topic, mut era, mut epochs) = ("", None, Vec::new());
+    let mut topic = "";
+    let mut era = None;
+    let mut epochs = Vec::new();
     for one in message.all(&[field::NAME, field::TOPIC, name]) {
         match one.name {
-            field::NAME | field::TOPIC => (topic, era) = (one.text(), None),
+            field::NAME | field::TOPIC => {
+                topic = one.text();
+                era = None;
+            }
             _ => epochs.push(change(*era.get_or_insert_with(|| eras.of_epochs(topic)), one.number())),
         }
     }
@@ -72,7 +77,8 @@ pub(crate) fn note_elections(eras: &Eras, response: &Fields) {
         ErrorCode::UnknownLeaderEpoch,
         ErrorCode::UnknownTopicOrPartition,
     ];
-    let (mut topic, mut index) = ("", -1);
+    let mut topic = "";
+    let mut index = -1;
     for field in
         response.all(&[field::NAME, field::TOPIC, field::INDEX, field::PARTITION_INDEX, field::ERROR_CODE])
     {

@@ -78,7 +78,8 @@ impl Exchange<'_, '_> {
         {
             return Ok(None);
         }
-        let (id, known) = (request.text(field::MEMBER_ID), group.member(request.text(field::MEMBER_ID)));
+        let id = request.text(field::MEMBER_ID);
+        let known = group.member(request.text(field::MEMBER_ID));
         let member = match known {
             Some(member) if is_current(member, &request) => member,
             _ if group.is_classic() && !id.is_empty() => return Ok(None),
@@ -110,8 +111,8 @@ impl Exchange<'_, '_> {
     }
 
     async fn once_settled(&mut self, group: MovedGroup<'_>, request: Fields) -> anyhow::Result<Fields> {
-        let (settled, own) =
-            (self.wait(group.until_settled()).await?, request.text(field::MEMBER_ID).to_owned());
+        let settled = self.wait(group.until_settled()).await?;
+        let own = request.text(field::MEMBER_ID).to_owned();
         let request = translated(group, settled, request);
         let stand_in = request.text(field::MEMBER_ID).to_owned();
         let mut response = self.ask(request).await?;
@@ -127,7 +128,8 @@ impl Exchange<'_, '_> {
         group: MovedGroup<'_>,
         request: &Fields,
     ) -> anyhow::Result<Fields> {
-        let (member, epoch) = (group.member(request.text(field::MEMBER_ID)), generation(request));
+        let member = group.member(request.text(field::MEMBER_ID));
+        let epoch = generation(request);
         if epoch == 0 && group.settled().is_none() {
             return self.delay_join(group, member, request.clone()).await;
         }

@@ -117,7 +117,8 @@ mod tests {
     fn pass(version: i16, frame: &[u8], size: usize) -> anyhow::Result<(Vec<u8>, Vec<u8>)> {
         let mut pieces =
             FetchPieces::new(Shapes::of(ApiKey::Fetch.number()).unwrap(), version, Some(2), false);
-        let (mut piece, mut passed) = (Vec::new(), Vec::new());
+        let mut piece = Vec::new();
+        let mut passed = Vec::new();
         for read in frame.chunks(size) {
             piece.extend(read);
             let ready = pieces.translate(&mut piece)?;

@@ -16,7 +16,9 @@ const RENEWAL_PAUSE: Duration = Duration::from_millis(50);
 
 impl Exchange<'_, '_> {
     pub(super) async fn with_placeholders(&mut self, request: Fields) -> anyhow::Result<Fields> {
-        let (eras, switch, is_away) = (self.eras, &self.shared.switch, self.eras.is_away(self.era));
+        let eras = self.eras;
+        let switch = &self.shared.switch;
+        let is_away = self.eras.is_away(self.era);
         if eras.away.is_none() || !self.is_commit() {
             return self.with_member(request).await;
         }

@@ -51,7 +51,8 @@ pub(crate) async fn translate(
     pool: &mut Pool<'_>,
     refused: &mut Refused,
 ) -> Vec<Key> {
-    let (name, mut batches) = (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
+    let name = request.transactional_id.as_ref().map_or("", |id| id.as_str());
+    let mut batches = Vec::new();
     for topic in request
         .topic_data
         .iter_mut()
@@ -127,7 +128,8 @@ fn is_doubtful(shared: &Shared, era: &Era, batch: &Batch) -> bool {
 
 /// Returns `None` if the batch is left to the leader.
 async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
-    let (fenced, again) = (ErrorCode::InvalidProducerEpoch, ErrorCode::NotLeaderOrFollower);
+    let fenced = ErrorCode::InvalidProducerEpoch;
+    let again = ErrorCode::NotLeaderOrFollower;
     if batch.place == Place::First {
         shared.continued.advance(batch.key(era), Progress::Awaited(Instant::now()));
     }
@@ -156,7 +158,8 @@ async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
 
 /// Returns the producer of a batch as its leader knows it, and notes its progress.
 async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<Producer>, ClusterError> {
-    let (cluster, key) = (&era.link.cluster, batch.key(era));
+    let cluster = &era.link.cluster;
+    let key = batch.key(era);
     let known = cluster.producers(&batch.partition).await?.into_iter().find(|one| one.id == key.producer);
     let has_wrapped = known.as_ref().is_some_and(|known| {
         known.epoch == i32::from(batch.header.producer_epoch)

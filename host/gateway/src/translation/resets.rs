@@ -34,13 +34,11 @@ impl Exchange<'_, '_> {
     }
 
     async fn list_offsets(&mut self, client: &Resuming<'_>, request: Fields) -> anyhow::Result<Fields> {
-        let (latest, cluster) =
-            (partitions(&request, field::TIMESTAMP, |time| time == LATEST), &self.era.link.cluster);
+        let latest = partitions(&request, field::TIMESTAMP, |time| time == LATEST);
+        let cluster = &self.era.link.cluster;
         let mut response = self.ask(request).await?;
-        let (listed, found) = (
-            by_partition(&response, field::OFFSET),
-            partitions(&response, field::OFFSET, |offset| offset >= 0),
-        );
+        let listed = by_partition(&response, field::OFFSET);
+        let found = partitions(&response, field::OFFSET, |offset| offset >= 0);
         let earlier = client.take_resets(&found).await?;
         let lowered = listed.iter().filter(|(partition, _)| latest.contains(partition)).filter_map(
             |(partition, end)| {

@@ -50,14 +50,15 @@ async fn at_former(
     partition: &Partition,
     time: i64,
 ) -> Option<ListedOffset> {
-    let (present, former) =
-        (&era.link.cluster, &switch.former(era).await.ok().filter(|_| !era.is_forced)?.cluster);
+    let present = &era.link.cluster;
+    let former = &switch.former(era).await.ok().filter(|_| !era.is_forced)?.cluster;
     let id = present.partition(partition, false).await.ok()?.topic_id.as_u128();
     era.handover.topic_ids.get(&id)?;
     let end = former.list_offset(partition, At::Latest, false).await.ok()??;
     let found = former.list_offset(partition, At::Time(time), false).await.ok()?.unwrap_or(end);
     let [ours, theirs] = [present, former].map(|cluster| cluster.list_offset(partition, At::Earliest, false));
-    let (ours, theirs) = (ours.await.ok()??.offset, theirs.await.ok()??.offset);
+    let ours = ours.await.ok()??.offset;
+    let theirs = theirs.await.ok()??.offset;
     // Retention removes only records that are older than those which it has left.
     (theirs <= ours || theirs < found.offset).then_some(found)
 }

@@ -29,13 +29,14 @@ enum Retry {
 
 impl Exchange<'_, '_> {
     pub(crate) async fn with_transaction(&mut self, mut request: Fields) -> anyhow::Result<Fields> {
-        let (era, name) = (self.era, request.text(field::TRANSACTIONAL_ID).to_owned());
+        let era = self.era;
+        let name = request.text(field::TRANSACTIONAL_ID).to_owned();
         let client = Identity {
             id: request.number(field::PRODUCER_ID).unwrap_or(-1),
             epoch: request.number(field::PRODUCER_EPOCH).unwrap_or(-1),
         };
-        let (real, commits) =
-            (era.at_cluster(&name, client), request.number::<i8>(field::COMMITTED).map(|flag| flag != 0));
+        let real = era.at_cluster(&name, client);
+        let commits = request.number::<i8>(field::COMMITTED).map(|flag| flag != 0);
         set(
             &mut request,
             real.unwrap_or(Identity { id: producer_ids::at_cluster(client.id, era.number), ..client }),

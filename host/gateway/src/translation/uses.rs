@@ -61,7 +61,8 @@ impl FetchSession {
 }
 
 pub(crate) fn note_write(usage: &Usage, request: &Forwarded<'_>, response: &Fields) {
-    let (application, mut producer) = (&request.application, request.producer);
+    let application = &request.application;
+    let mut producer = request.producer;
     let is_transacted = request.names().any(|(resource, _)| resource == Resource::TransactionalId);
     for topic in accepted(response) {
         usage.note(Resource::Topic, topic);
@@ -133,10 +134,12 @@ mod tests {
 
     #[test]
     fn an_idle_topic_is_used_as_long_as_its_session() {
-        let (mut session, begun) = (FetchSession::default(), Instant::now());
+        let mut session = FetchSession::default();
+        let begun = Instant::now();
         let responses = [(0, 7, "a b"), (1, 7, "b c"), (2, 0, "d"), (60, 7, ""), (120, 8, "b"), (180, 8, "")];
         let noted = responses.map(|(seconds, id, topics)| {
-            let (mut noted, now) = (String::new(), begun + Duration::from_secs(seconds));
+            let mut noted = String::new();
+            let now = begun + Duration::from_secs(seconds);
             session.update(id, topics.split_whitespace(), now, |topic| noted += topic);
             noted
         });

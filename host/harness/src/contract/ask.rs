@@ -29,7 +29,9 @@ impl Ask {
     /// Creates a request with these records that fits the state of the log.
     pub(super) fn new(log: &Memory, what: impl Into<String>, records: Vec<u8>) -> Self {
         let request = fitting_request(log);
-        let (what, log, records) = (what.into(), log.clone(), Bytes::from(records));
+        let what = what.into();
+        let log = log.clone();
+        let records = Bytes::from(records);
         Self { what, log, request, entries: Vec::new(), records }
     }
 

@@ -22,8 +22,9 @@ pub(super) fn run(check: &Check, name: &str) -> Vec<Difference> {
     let wrong = |(index, keys): (usize, Keys)| {
         let differs = |what: &str, expected: &str, got: String| {
             let shown: String = format!("{keys:?}").chars().take(SHOWN_LEN).collect();
-            let (at, what, expected) =
-                (format!("keys {index} ({shown})"), what.to_owned(), expected.to_owned());
+            let at = format!("keys {index} ({shown})");
+            let what = what.to_owned();
+            let expected = expected.to_owned();
             Some(Difference { at, what, expected, got })
         };
         let answer = check(&keys);

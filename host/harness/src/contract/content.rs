@@ -55,7 +55,8 @@ fn unusual(log: &Memory) -> Result<Vec<Ask>, String> {
         ),
         ("100 headers".to_owned(), with(b"k", vec![(b"h".to_vec(), Some(Vec::new())); 100])),
     ]);
-    let (base, epoch) = (fitting(&log).base.unwrap_or(0), fitting(&log).epoch.unwrap_or(0));
+    let base = fitting(&log).base.unwrap_or(0);
+    let epoch = fitting(&log).epoch.unwrap_or(0);
     let ask = |(what, sample): (String, Sample)| {
         let mut batch = sample::batch(base, [&sample])?;
         verbatim_batch::place(&mut batch, base, epoch).map_err(|error| error.to_string())?;
@@ -76,20 +77,22 @@ pub(super) fn misjudged(mode: Mode, judge: &mut dyn Judge<Memory>) -> Result<Vec
         got: format!("error {}: {}", refusal_code(got.reason).number, got.text),
     };
     let mut found = Vec::new();
-    let (intact, damaged) =
-        (refusal(built(&fitting(&log))?), refusal(built(&BatchSpec { wrong_crc: true, ..fitting(&log) })?));
+    let intact = refusal(built(&fitting(&log))?);
+    let damaged = refusal(built(&BatchSpec { wrong_crc: true, ..fitting(&log) })?);
     if let Some(got) =
         damaged.filter(|got| intact.as_ref() == Some(got) && !refusal_code(got.reason).retriable)
     {
         found.push(difference("a batch that was damaged on its way", "the retriable error 2", got));
     }
     if mode == Mode::Exact {
-        let (key, value) = (marker_key(ControlType::Commit), marker_value(0));
+        let key = marker_key(ControlType::Commit);
+        let value = marker_value(0);
         let as_data =
             sample::batch(0, [&Sample { key: Some(key.to_vec()), ..Sample::new(Some(value.to_vec())) }])?;
         let producer = Some(ProducerSpec { id: 9, epoch: 0, sequence: -1 });
         let marker = built(&BatchSpec { control: Some(1), transactional: true, producer, ..fitting(&log) })?;
-        let (as_data, marker) = (refusal(as_data), refusal(marker));
+        let as_data = refusal(as_data);
+        let marker = refusal(marker);
         let got = marker.filter(|got| as_data.as_ref() == Some(got));
         found.extend(got.map(|got| difference("the commit marker of a copied transaction", "accepted", got)));
     }

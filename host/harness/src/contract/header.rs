@@ -59,7 +59,8 @@ fn lengths(log: &Memory) -> Result<Vec<Ask>, String> {
 fn counts(log: &Memory) -> Result<Vec<Ask>, String> {
     let pairs = EDGES_32.into_iter().flat_map(|count| EDGES_32.map(|delta| (count, delta)));
     each(log, "recordCount and lastOffsetDelta", pairs, |header, (count, delta)| {
-        (header.record_count, header.last_offset_delta) = (count, delta);
+        header.record_count = count;
+        header.last_offset_delta = delta;
     })
 }
 
@@ -77,7 +78,8 @@ fn base_offsets(log: &Memory) -> Result<Vec<Ask>, String> {
     let values = EDGES_64.into_iter().chain(near).chain([log.start]);
     let pairs = values.flat_map(|base| [0, 1, i32::MAX].map(|delta| (base, delta)));
     each(log, "baseOffset and lastOffsetDelta", pairs, |header, (base, delta)| {
-        (header.base_offset, header.last_offset_delta) = (base, delta);
+        header.base_offset = base;
+        header.last_offset_delta = delta;
     })
 }
 
@@ -90,7 +92,8 @@ fn leader_epochs(log: &Memory) -> Result<Vec<Ask>, String> {
 fn timestamps(log: &Memory) -> Result<Vec<Ask>, String> {
     let pairs = EDGES_64.into_iter().flat_map(|base| EDGES_64.map(|max| (base, max)));
     each(log, "baseTimestamp and maxTimestamp", pairs, |header, (base, max)| {
-        (header.base_timestamp, header.max_timestamp) = (base, max);
+        header.base_timestamp = base;
+        header.max_timestamp = max;
     })
 }
 
@@ -100,7 +103,9 @@ fn producers(log: &Memory) -> Result<Vec<Ask>, String> {
     let sequences = [i32::MIN, -1, 0, 1, 2, i32::MAX];
     let all = epochs.flat_map(|(id, epoch)| sequences.map(|sequence| (id, epoch, sequence)));
     each(log, "producerId, producerEpoch and baseSequence", all, |header, (id, epoch, sequence)| {
-        (header.producer_id, header.producer_epoch, header.base_sequence) = (id, epoch, sequence);
+        header.producer_id = id;
+        header.producer_epoch = epoch;
+        header.base_sequence = sequence;
     })
 }
 

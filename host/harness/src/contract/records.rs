@@ -45,7 +45,8 @@ fn bombs(log: &Memory) -> Result<Vec<Ask>, String> {
     let record = RecordSpec { value_bytes: Some(300 << 10), ..RecordSpec::default() };
     let mut asks = Vec::new();
     for codec in Codec::ALL {
-        let (codec, records) = (Some(codec.name().to_owned()), Some(vec![record.clone()]));
+        let codec = Some(codec.name().to_owned());
+        let records = Some(vec![record.clone()]);
         let what = format!("300 KiB by {}", codec.as_deref().unwrap_or_default());
         asks.push(Ask::new(log, what, built(&BatchSpec { codec, records, ..fitting(log) })?));
     }

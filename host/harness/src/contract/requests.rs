@@ -78,7 +78,8 @@ fn stored(log: &Memory) -> Result<Vec<Ask>, String> {
         Ask::new(log, "all of them", all.clone()),
         Ask::new(log, "the maximum number plus one", [all.clone(), good].concat()),
         Ask::new(log, "the maximum number, from an earlier end", all).edited(|ask| {
-            (ask.request.expected_end, ask.request.epoch_before) = (0, -1);
+            ask.request.expected_end = 0;
+            ask.request.epoch_before = -1;
         }),
     ];
     for (header, bytes) in log.stored.batches() {
@@ -128,7 +129,8 @@ const SETTINGS: &[Edit] = &[
     ("records validated", |log| log.policy.validate_records = true),
     ("rewinds refused", |log| log.policy.rewind_truncate = false),
     ("extreme generation and id", |log| {
-        (log.policy.config_generation, log.policy.topic_id) = (u64::MAX, (u64::MAX, u64::MAX));
+        log.policy.config_generation = u64::MAX;
+        log.policy.topic_id = (u64::MAX, u64::MAX);
     }),
 ];
 
@@ -157,14 +159,16 @@ fn replicas(log: &Memory) -> Result<Vec<Ask>, String> {
 const LOGS: &[Edit] = &[
     ("the log ends at the last offset", |log| (log.end, log.high_watermark) = (i64::MAX, i64::MAX)),
     ("one offset is left", |log| {
-        (log.end, log.high_watermark) = (i64::MAX.saturating_sub(1), i64::MAX.saturating_sub(1));
+        log.end = i64::MAX.saturating_sub(1);
+        log.high_watermark = i64::MAX.saturating_sub(1);
     }),
     ("nothing is above the high watermark's beginning", |log| log.high_watermark = log.start),
     ("the shown epoch is the largest one", |log| log.shown_epoch = i32::MAX.saturating_sub(1)),
     // A normal log always has epochs.
     ("an exact log has no epochs", |log| {
         if log.policy.exact {
-            (log.epochs, log.shown_epoch) = (EpochHistory::default(), -1);
+            log.epochs = EpochHistory::default();
+            log.shown_epoch = -1;
         }
     }),
 ];

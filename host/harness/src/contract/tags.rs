@@ -23,7 +23,8 @@ fn presence(log: &Memory) -> Result<Vec<Ask>, String> {
             log,
             &format!("tag {has_tag}, topic matches {matches}"),
             |ask| {
-                (ask.request.has_tag, ask.request.source_topic_matches) = (has_tag, matches);
+                ask.request.has_tag = has_tag;
+                ask.request.source_topic_matches = matches;
             },
         )?);
     }
@@ -70,7 +71,8 @@ fn moves(log: &Memory) -> Result<Vec<Ask>, String> {
     for cut in interesting(log) {
         for end in interesting(log) {
             asks.extend(with_and_without_batch(log, &format!("truncateTo=`{cut}`, endTo=`{end}`"), |ask| {
-                (ask.request.truncate_to, ask.request.end_to) = (Some(cut), Some(end));
+                ask.request.truncate_to = Some(cut);
+                ask.request.end_to = Some(end);
                 ask.request.epoch_before = ask.log.epochs.before(cut);
             })?);
         }

@@ -16,7 +16,8 @@ pub type Sent = (Request, Vec<EpochEntry>, Bytes);
 #[must_use]
 pub fn log(choices: &mut Choices<'_>) -> Memory {
     let mut log = Memory::new(policy(choices));
-    (log.inflate, log.compress) = (crate::inflate, crate::compress);
+    log.inflate = crate::inflate;
+    log.compress = crate::compress;
     for _ in 0..choices.below(5) {
         append(choices, &mut log);
     }
@@ -159,7 +160,8 @@ fn append(choices: &mut Choices<'_>, log: &mut Memory) {
     let last = log.epochs.last().map_or(0, |entry| entry.epoch);
     let (gap, rise) =
         if log.policy.exact { (choices.one(&[0, 0, 1, 4]), choices.one(&[0, 0, 1])) } else { (0, 0) };
-    let (base, epoch) = (log.end.saturating_add(gap), last.saturating_add(rise));
+    let base = log.end.saturating_add(gap);
+    let epoch = last.saturating_add(rise);
     let bytes = batch(choices, base, epoch);
     let Some(header) = Header::read(&bytes) else { return };
     log.epochs.assign(epoch, base);

@@ -121,7 +121,8 @@ impl Judges {
         let source = |log: &Memory| log.source.map(|source| (source.start, source.end, source.epoch));
         let state = |log: &Memory| (log.position(), log.epochs.clone(), source(log));
         if said.is_err() || state(&after) != state(log) || stored(&after) != stored(log) {
-            let (before, after) = (state(log), state(&after));
+            let before = state(log);
+            let after = state(&after);
             let call = log.call(request, entries, records);
             let text = format!("sent again: {said:?}\nbefore {before:?}\nafter {after:?}\n{call:#?}");
             return Err(TestCaseError::fail(text));

@@ -69,7 +69,8 @@ fn breaks(behaviour: Behaviour) -> &'static [&'static str] {
 fn a_defective_module_fails_and_the_report_names_the_defect() {
     let hostile = hostile();
     for behaviour in Behaviour::ALL.into_iter().filter(|behaviour| !HARMLESS.contains(behaviour)) {
-        let (report, names) = (judging(&hostile, behaviour), breaks(behaviour));
+        let report = judging(&hostile, behaviour);
+        let names = breaks(behaviour);
         assert!(!report.is_success(), "{behaviour:?}");
         let named = report.failed().filter(|test| test.mode.is_some()).any(|test| {
             test.differences.iter().any(|difference| names.iter().any(|name| difference.got.contains(name)))

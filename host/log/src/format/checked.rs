@@ -69,7 +69,8 @@ fn decode(path: &Path, mut bytes: Vec<u8>, kind: &str, newest: u32) -> Result<(u
             .ok_or_else(|| damaged("the first line is damaged"))
     };
     let version = number(words.next(), "version", 10)?;
-    let (length, stored) = (number(words.next(), "length", 10), number(words.next(), "crc32c", 16));
+    let length = number(words.next(), "length", 10);
+    let stored = number(words.next(), "crc32c", 16);
     let fits = |version| {
         let is_whole = length.as_ref().is_ok_and(|length| u32::try_from(content.len()) == Ok(*length));
         is_whole && stored.as_ref().is_ok_and(|stored| checksum(kind, version, &content) == *stored)
@@ -107,7 +108,8 @@ pub(crate) fn one_byte_off<T: PartialEq>(
     values: RangeInclusive<u8>,
     read: impl Fn(&[u8]) -> Option<T>,
 ) -> Option<T> {
-    let (mut tried, mut found) = (bytes.to_vec(), None);
+    let mut tried = bytes.to_vec();
+    let mut found = None;
     for index in 0..bytes.len() {
         for value in values.clone() {
             let Some(was) = tried.get_mut(index).map(|byte| std::mem::replace(byte, value)) else { continue };

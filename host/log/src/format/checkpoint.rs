@@ -241,7 +241,9 @@ fn optional<'a, T>(value: &'a str, parse: impl Fn(&'a str) -> Option<T>) -> Opti
 
 fn parse_checkpoint(value: &str) -> Option<Checkpoint> {
     let mut words = value.split(' ');
-    let (end, segment, length) = (words.next()?, words.next()?, words.next()?);
+    let end = words.next()?;
+    let segment = words.next()?;
+    let length = words.next()?;
     Some(Checkpoint { end: end.parse().ok()?, segment: segment.parse().ok()?, length: length.parse().ok()? })
 }
 

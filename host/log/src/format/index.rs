@@ -116,7 +116,8 @@ impl Growing {
     }
 
     pub(crate) fn mark(&self) -> Mark {
-        let (offsets, times) = (self.offsets.len(), self.times.len());
+        let offsets = self.offsets.len();
+        let times = self.times.len();
         Mark { age: self.age, offsets, times, latest: self.latest, bytes_since_entry: self.bytes_since_entry }
     }
 
@@ -264,7 +265,8 @@ impl Sealed {
         if let Some(last) = time_count.checked_sub(1) {
             sealed.latest = Some(sealed.time_entry(last)?);
         }
-        (sealed.offsets, sealed.times) = (LazyFile::park(io, offsets), LazyFile::park(io, times));
+        sealed.offsets = LazyFile::park(io, offsets);
+        sealed.times = LazyFile::park(io, times);
         Ok(Some(sealed))
     }
 
@@ -350,7 +352,8 @@ pub(crate) fn partition_point(
     count: u64,
     accept: impl Fn(u64) -> Result<bool, LogError>,
 ) -> Result<u64, LogError> {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     while low < high {
         let middle = low.midpoint(high);
         if accept(middle)? { low = middle.saturating_add(1) } else { high = middle }

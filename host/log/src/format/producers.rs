@@ -141,7 +141,8 @@ impl Producers {
                 self.open.insert(header.base_offset, header.producer_id);
             }
         } else if state.open_transaction.is_some() {
-            let (producer_id, offset) = (header.producer_id, header.base_offset);
+            let producer_id = header.producer_id;
+            let offset = header.base_offset;
             tracing::warn!(
                 producer_id,
                 offset,

@@ -80,7 +80,8 @@ impl Entry {
         }
         let (digest, rest) = fields.split_first_chunk()?;
         let (base_offset, rest) = rest.split_first_chunk()?;
-        let (base_offset, batch_crc) = (i64::from_be_bytes(*base_offset), *rest.first_chunk()?);
+        let base_offset = i64::from_be_bytes(*base_offset);
+        let batch_crc = *rest.first_chunk()?;
         Some(Self { digest: *digest, base_offset, batch_crc: u32::from_be_bytes(batch_crc) })
     }
 
@@ -120,7 +121,8 @@ impl Received {
 
     /// Returns the same file, to which nothing will be added.
     pub(crate) fn lazy(&self, io: &Arc<dyn Io>) -> Self {
-        let (path, file) = (self.path.clone(), LazyFile::park(io, &self.path));
+        let path = self.path.clone();
+        let file = LazyFile::park(io, &self.path);
         Self { path, file, length: AtomicU64::new(self.length()) }
     }
 
@@ -194,7 +196,8 @@ impl Received {
     /// Checks that the file ends with a complete entry, which must belong to the last batch if that is known.
     /// A crash cannot damage the end of a sealed or closed segment.
     pub(crate) fn check_end(&self, last: Option<&Stored>) -> Result<(), LogError> {
-        let (count, length) = (self.length() / ENTRY_BYTES, self.length());
+        let count = self.length() / ENTRY_BYTES;
+        let length = self.length();
         if !length.is_multiple_of(ENTRY_BYTES) {
             return Err(self.corrupt(count.saturating_mul(ENTRY_BYTES), "an entry is incomplete"));
         }
@@ -333,7 +336,8 @@ fn damaged(stored: &Stored) -> String {
 }
 
 fn foreign(stored: &Stored, entry: &Entry) -> String {
-    let (expected, found) = (&stored.header, entry);
+    let expected = &stored.header;
+    let found = entry;
     format!(
         "a digest belongs to another batch, expected baseOffset {} and crc {}, baseOffset=`{}`, crc=`{}`",
         expected.base_offset, expected.crc, found.base_offset, found.batch_crc

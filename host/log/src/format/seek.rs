@@ -48,7 +48,9 @@ impl<'a> Seek<'a> {
         from: u64,
         accept: impl Fn(&Header) -> bool,
     ) -> Result<Option<Stored>, LogError> {
-        let (mut at, mut left, mut window) = (from, CHECKED_BYTES_MAX, vec![0; LARGE_WINDOW + HEADER_LEN]);
+        let mut at = from;
+        let mut left = CHECKED_BYTES_MAX;
+        let mut window = vec![0; LARGE_WINDOW + HEADER_LEN];
         while at < self.limit {
             let filled = read_full(self.file, &mut window, at).map_err(LogError::io("read", self.path))?;
             let here = window.get(..filled).unwrap_or_default();
@@ -79,7 +81,9 @@ impl<'a> Seek<'a> {
         header: &Header,
         until: u64,
     ) -> Result<Option<u64>, LogError> {
-        let (mut at, mut crc, mut window) = (position + wide(CRC_START), 0, vec![0; LARGE_WINDOW]);
+        let mut at = position + wide(CRC_START);
+        let mut crc = 0;
+        let mut window = vec![0; LARGE_WINDOW];
         while at < self.limit {
             let filled = read_full(self.file, &mut window, at).map_err(LogError::io("read", self.path))?;
             if filled == 0 {
@@ -148,7 +152,8 @@ impl<'a> Seek<'a> {
     }
 
     pub(crate) fn crc_ok(&self, stored: &Stored) -> Result<bool, LogError> {
-        let (mut at, mut crc) = (stored.position + wide(CRC_START), 0);
+        let mut at = stored.position + wide(CRC_START);
+        let mut crc = 0;
         let mut window = vec![0; usize::try_from(stored.length).unwrap_or(LARGE_WINDOW).min(LARGE_WINDOW)];
         while at < stored.end() {
             let left = usize::try_from(stored.end() - at).unwrap_or(usize::MAX).min(window.len());

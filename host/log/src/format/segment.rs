@@ -87,8 +87,10 @@ impl Names {
 
 impl Segment {
     pub(crate) fn new(names: Names, base: i64, file: Arc<dyn File>, length: u64, index: Index) -> Self {
-        let (length, index) = (AtomicU64::new(length), RwLock::new(index));
-        let (aborted, is_retired) = (RwLock::default(), AtomicBool::new(false));
+        let length = AtomicU64::new(length);
+        let index = RwLock::new(index);
+        let aborted = RwLock::default();
+        let is_retired = AtomicBool::new(false);
         Self { base, names, file, length, index, aborted, received: None, is_retired }
     }
 
@@ -235,7 +237,8 @@ impl Segment {
             && !self.is_retired.load(Ordering::Relaxed)
             && still(&index)?
         {
-            let (io, file) = (Arc::clone(&sealed.io), self.names.offsets.display());
+            let io = Arc::clone(&sealed.io);
+            let file = self.names.offsets.display();
             tracing::warn!(%file, "indexes do not match their segment and are rebuilt");
             *index = Index::Sealed(scan::index(&io, self, Config::INDEX_INTERVAL_BYTES, false)?);
         }

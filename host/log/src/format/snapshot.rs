@@ -117,7 +117,8 @@ fn decode(bytes: &[u8]) -> Option<Snapshot> {
 }
 
 fn read_sums(rest: &mut &[u8]) -> Option<Sums> {
-    let (indexes, aborted) = (u32::from_be_bytes(take(rest)?), u32::from_be_bytes(take(rest)?));
+    let indexes = u32::from_be_bytes(take(rest)?);
+    let aborted = u32::from_be_bytes(take(rest)?);
     Some(Sums { indexes, aborted })
 }
 

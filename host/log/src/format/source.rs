@@ -89,7 +89,9 @@ impl SourceFile {
 
     /// Discards the position in memory and in the file.
     pub(crate) fn forget(&mut self, io: &dyn Io) -> Result<(), LogError> {
-        (self.position, self.is_written, self.count) = (None, false, 0);
+        self.position = None;
+        self.is_written = false;
+        self.count = 0;
         crate::format::checked::remove_file(io, &self.path)
     }
 }

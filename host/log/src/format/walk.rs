@@ -114,7 +114,8 @@ impl<'a> Walk<'a> {
     }
 
     fn look(&mut self) -> Result<Step, LogError> {
-        let (at, left) = (self.at, self.limit.saturating_sub(self.at));
+        let at = self.at;
+        let left = self.limit.saturating_sub(self.at);
         if left == 0 {
             return Ok(Step::End);
         }
@@ -132,7 +133,8 @@ impl<'a> Walk<'a> {
             return Ok(Step::Bad(format!("a batch does not have format 2, magic=`{}`", header.magic)));
         }
         if header.base_offset < 0 || header.next_offset().is_none() {
-            let (base, delta) = (header.base_offset, header.last_offset_delta);
+            let base = header.base_offset;
+            let delta = header.last_offset_delta;
             return Ok(Step::Bad(format!(
                 "a batch's offsets overflow, baseOffset=`{base}`, lastOffsetDelta=`{delta}`"
             )));
@@ -169,7 +171,8 @@ impl<'a> Walk<'a> {
 
 /// Describes how a batch contradicts the previous one, given by the offset after it and its leader epoch.
 pub(crate) fn disorder((end, epoch): (i64, i32), header: &Header) -> Option<String> {
-    let (base, own) = (header.base_offset, header.leader_epoch);
+    let base = header.base_offset;
+    let own = header.leader_epoch;
     if base < end {
         return Some(format!(
             "a batch's offset is not above that of the previous batch, expected at least {end}, baseOffset=`{base}`"

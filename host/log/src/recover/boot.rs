@@ -37,6 +37,7 @@ pub(crate) fn keep(io: &dyn Io, folder: &Path) {
 }
 
 fn read(io: &dyn Io, path: &Path) -> Option<[u8; LEN]> {
-    let (file, mut id) = (io.open_read(path).ok()?, [0; LEN]);
+    let file = io.open_read(path).ok()?;
+    let mut id = [0; LEN];
     (read_full(&*file, &mut id, 0).ok()? == LEN).then_some(id)
 }

@@ -98,7 +98,8 @@ pub(crate) fn open(folder: &Path, config: Config, io: Arc<dyn Io>) -> Result<(Lo
         }
     };
     stored.unused.iter().try_for_each(|names| remove_segment(&*io, names))?;
-    let (exact, promoted) = (config.exact && facts.exact, config.exact && !facts.exact);
+    let exact = config.exact && facts.exact;
+    let promoted = config.exact && !facts.exact;
     let end = tail.end.max(facts.end).max(facts.start);
     let recovery = Recovery { end, promoted, ..tail.recovery };
     let goes_on = tail.end == end && stored.segments.last().is_some_and(|last| last.is_growing());
@@ -107,7 +108,8 @@ pub(crate) fn open(folder: &Path, config: Config, io: Arc<dyn Io>) -> Result<(Lo
     }
     let parts = (facts, source);
     let mut log = Log::assemble(io, folder, config, parts, stored.segments, tail.producers, end);
-    (log.batches_end, log.progress) = (tail.end.min(end), progress);
+    log.batches_end = tail.end.min(end);
+    log.progress = progress;
     // A repair may have shortened the log.
     log.limit_progress(end)?;
     if !goes_on {
@@ -128,7 +130,8 @@ fn read_facts(folder: &Path, config: &Config, io: &dyn Io) -> Result<PartitionCh
     let mut facts = facts.ok_or_else(|| refused(format!("folder holds no {}", checkpoint::FILE)))?;
     checkpoint::keep_metadata(io, folder, config.topic_id)?;
     if config.exact && facts.exact && config.keeps_received != facts.keeps_received {
-        let (expected, found) = (facts.keeps_received, config.keeps_received);
+        let expected = facts.keeps_received;
+        let found = config.keeps_received;
         let detail = format!(
             "the setting for digests of received batches cannot change after the log was created, expected {expected}, \
              keeps_received=`{found}`"
@@ -231,7 +234,8 @@ fn open_sealed(
     closed: bool,
     needs_received: bool,
 ) -> Result<i64, LogError> {
-    let (names, length) = (&segment.names, segment.length());
+    let names = &segment.names;
+    let length = segment.length();
     let sealed = Sealed::open(io, &names.offsets, &names.times, length)?;
     let mut fits = sealed.is_some();
     if let Some(sealed) = sealed {
@@ -268,7 +272,8 @@ fn clean_tail(
     let Some(checkpoint) = facts.checkpoint else { return Ok(None) };
     let mut end = i64::MIN;
     if let Some(last) = stored.segments.last() {
-        let (names, length) = (&last.names, last.length());
+        let names = &last.names;
+        let length = last.length();
         let fits = checkpoint.length == 0 || (checkpoint.segment, checkpoint.length) == (last.base, length);
         let index = Growing::read(io, &names.offsets, &names.times, length)?;
         let Some(index) = index.filter(|_| fits) else { return Ok(None) };
@@ -353,7 +358,9 @@ fn scan_last(
     config: &Config,
     recovery: &mut Recovery,
 ) -> Result<scan::Scan, LogError> {
-    let (path, length, interval) = (&last.names.log, last.length(), config.index_interval_bytes);
+    let path = &last.names.log;
+    let length = last.length();
+    let interval = config.index_interval_bytes;
     let epochs = Arc::clone(&facts.epochs);
     let flushed = facts.flushed_of(last.base, io, folder)?;
     let loses_writes = !boot::is_same(io, folder);
@@ -382,7 +389,8 @@ fn scan_last(
         }
     }
     if let Some(detail) = detail {
-        let (position, cut_bytes) = (found.length, length.saturating_sub(found.length));
+        let position = found.length;
+        let cut_bytes = length.saturating_sub(found.length);
         tracing::warn!(file = %path.display(), position, cut_bytes, %detail, "a torn tail was truncated");
         last.file.set_len(position).map_err(LogError::io("truncate", path))?;
         last.set_length(position);

@@ -201,7 +201,8 @@ impl File for Changed {
 
     fn write_at(&self, slices: &[IoSlice<'_>], position: u64) -> Result<usize> {
         let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-        let (count, mut content) = (bytes.len(), lock(&self.content));
+        let count = bytes.len();
+        let mut content = lock(&self.content);
         content.length =
             content.length.max(position.saturating_add(u64::try_from(count).unwrap_or(u64::MAX)));
         content.writes.push((position, bytes));
@@ -210,7 +211,8 @@ impl File for Changed {
 
     fn set_len(&self, length: u64) -> Result<()> {
         let mut content = lock(&self.content);
-        (content.kept, content.length) = (content.kept.min(length), length);
+        content.kept = content.kept.min(length);
+        content.length = length;
         content.writes.iter_mut().for_each(|(start, bytes)| bytes.truncate(between(*start, length)));
         Ok(())
     }
@@ -277,7 +279,8 @@ mod tests {
     #[test]
     fn later_appends_and_files_of_another_process_are_not_seen() {
         let folder = tempfile::tempdir().unwrap();
-        let (overlay, folder) = (Overlay::new(folder.path()), folder.path());
+        let overlay = Overlay::new(folder.path());
+        let folder = folder.path();
         std::fs::write(folder.join("a"), "01").unwrap();
         let before = content(&overlay, folder);
         std::fs::write(folder.join("a"), "0123").unwrap();

@@ -18,7 +18,8 @@ pub(super) fn restored(
 ) -> Result<Option<(Vec<u8>, String)>, LogError> {
     let stored = read_whole(io, path)?.unwrap_or_default();
     let mut entries = stored.chunks(ENTRY_LEN).peekable();
-    let (mut bytes, mut lost) = (Vec::with_capacity(stored.len()), 0_u64);
+    let mut bytes = Vec::with_capacity(stored.len());
+    let mut lost = 0_u64;
     for (base_offset, batch_crc) in batches.iter().copied() {
         let is_own = |entry: &Entry| (entry.base_offset, entry.batch_crc) == (base_offset, batch_crc);
         // Entries of removed batches may come in between.

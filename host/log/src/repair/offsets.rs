@@ -20,7 +20,8 @@ pub(super) fn place(
     ahead: &VecDeque<ValidBatch>,
     bounds: &Bounds<'_>,
 ) -> Option<i64> {
-    let (base, own) = (base(found), span(found));
+    let base = base(found);
+    let own = span(found);
     let room = FreeRange::before(end.saturating_add(own), ahead, bounds, 0);
     let highest = room.until.saturating_sub(own);
     if ahead.is_empty() && bounds.ends_there && highest >= end {

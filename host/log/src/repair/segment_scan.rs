@@ -44,7 +44,9 @@ enum Part {
 /// Examines a segment. `lists` requests a list of the remaining batches.
 pub(super) fn scan(seek: &Seek<'_>, mut bounds: Bounds<'_>, lists: bool) -> Result<Scanned, LogError> {
     let mut scanned = Scanned { changes: Vec::new(), end: bounds.floor, kept: Vec::new() };
-    let (mut ahead, mut at, mut epoch) = (VecDeque::new(), 0, 0);
+    let mut ahead = VecDeque::new();
+    let mut at = 0;
+    let mut epoch = 0;
     loop {
         while ahead.len() <= offsets::AHEAD && at < seek.limit() {
             match part(seek, at, &bounds, scanned.end)? {

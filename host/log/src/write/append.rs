@@ -104,7 +104,9 @@ pub(crate) fn promote(log: &mut Log, epoch_floor: i32) -> Result<i32, ApplyError
         return Ok(log.facts.shown_epoch);
     }
     let epoch = log.epoch_after(log.highest_epoch().max(epoch_floor));
-    let (kept, exact, keeps_received) = (log.facts.keeps_received, false, false);
+    let kept = log.facts.keeps_received;
+    let exact = false;
+    let keeps_received = false;
     persist_epoch(log, epoch, PartitionCheckpoint { exact, keeps_received, ..log.facts.clone() })?;
     if let Err(error) = log.source.forget(&*log.io) {
         tracing::warn!(%error, "the source's position is forgotten at the next start");
@@ -161,7 +163,8 @@ impl<'a> Plan<'a> {
         let mut end = log.end;
         if let Some(to) = commit.cut {
             if to < log.facts.start || to > log.end {
-                let (start, end) = (log.facts.start, log.end);
+                let start = log.facts.start;
+                let end = log.end;
                 return Err(invalid(format!(
                     "a truncation lies outside the log, expected {start}..={end}, cut=`{to}`"
                 )));
@@ -239,7 +242,8 @@ impl<'a> Plan<'a> {
                 "a batch begins below the end, expected at least {end}, baseOffset=`{base}`"
             )));
         }
-        let (epoch, last) = (header.leader_epoch, self.epochs.last());
+        let epoch = header.leader_epoch;
+        let last = self.epochs.last();
         if epoch < 0 || last.is_some_and(|last| epoch < last.epoch) {
             return Err(invalid(format!(
                 "a batch's leader epoch falls below {last:?}, leaderEpoch=`{epoch}`"
@@ -287,7 +291,8 @@ fn append(log: &mut Log, plan: &Plan<'_>) -> Result<(), LogError> {
     }
     if let Some(end) = plan.end {
         log.roll(end)?;
-        (log.end, facts.end) = (end, end);
+        log.end = end;
+        facts.end = end;
     }
     if let Some(start) = plan.start {
         // An empty log has an empty segment, so a restart below the end does not conflict with stored data.
@@ -301,7 +306,8 @@ fn append(log: &mut Log, plan: &Plan<'_>) -> Result<(), LogError> {
 }
 
 fn write_batches(log: &mut Log, batches: &[Item<'_>], now_ms: Option<i64>) -> Result<(), LogError> {
-    let (mut left, mut rolls) = (batches, 0_usize);
+    let mut left = batches;
+    let mut rolls = 0_usize;
     while let Some(first) = left.first() {
         let Some(last) = log.segments.last().cloned() else { return Ok(()) };
         let count = how_many_fit(log, &last, left, now_ms, rolls < log.config.early_rolls_max);
@@ -387,7 +393,8 @@ fn write_group(
 
 impl Item<'_> {
     fn entry(&self) -> Option<Entry> {
-        let (base_offset, batch_crc) = (self.header.base_offset, self.header.crc);
+        let base_offset = self.header.base_offset;
+        let batch_crc = self.header.crc;
         self.received.map(|digest| Entry { digest, base_offset, batch_crc })
     }
 }

@@ -118,8 +118,12 @@ impl Log {
     }
 
     fn plan(&self, now_ms: i64, rules: &Compaction) -> Result<Option<Pass>, LogError> {
-        let (clean, stable) = (self.progress.clean, self.stable_offset());
-        let (mut sealed, mut total, mut dirty, mut is_overdue) = (Vec::new(), 0.0, 0.0, false);
+        let clean = self.progress.clean;
+        let stable = self.stable_offset();
+        let mut sealed = Vec::new();
+        let mut total = 0.0;
+        let mut dirty = 0.0;
+        let mut is_overdue = false;
         for (segment, next) in self.listed.iter().zip(self.listed.iter().skip(1)) {
             if next.base > stable || segment.is_growing() {
                 break;

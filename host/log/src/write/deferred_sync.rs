@@ -66,7 +66,8 @@ impl DeferredSync {
     /// Creates a layer on top of `io`.
     #[must_use]
     pub fn new(io: Arc<dyn Io>) -> Self {
-        let (waiting, renames) = (AtomicBool::new(true), Mutex::default());
+        let waiting = AtomicBool::new(true);
+        let renames = Mutex::default();
         Self(Arc::new(Inner { io, waiting, renames }))
     }
 

@@ -54,7 +54,8 @@ impl Mark {
         log.check_online()?;
         log.producers.rollback();
         log.unused.clear();
-        (log.end, log.batches_end) = (self.end, self.batches_end);
+        log.end = self.end;
+        log.batches_end = self.batches_end;
         let kept = self.count.saturating_sub(1);
         log.segments.truncate(kept);
         log.segments.push(Arc::clone(&self.last));

@@ -142,7 +142,8 @@ fn upper_bound(log: &Log, index: usize) -> i64 {
 }
 
 fn removed(segment: &Segment, largest: Option<i64>, reason: Reason) -> RemovedSegment {
-    let (base, bytes) = (segment.base, segment.length());
+    let base = segment.base;
+    let bytes = segment.length();
     RemovedSegment { base, bytes, largest_timestamp: largest.unwrap_or(-1), reason }
 }
 

@@ -33,7 +33,8 @@ impl Log {
         let names = Names::new(&self.folder, base);
         self.write_snapshot(&names.producers)?;
         self.segments.push(create_segment(&*self.io, &self.folder, base, self.facts.keeps_received)?);
-        (self.dirty, self.flushed) = (false, None);
+        self.dirty = false;
+        self.flushed = None;
         Ok(())
     }
 
@@ -47,7 +48,8 @@ impl Log {
     /// Returns the maximum age of the segment that begins at `base`: `segment.ms`, reduced by a part of
     /// `segment.jitter.ms` that stays the same after a restart.
     pub(crate) fn segment_ms(&self, base: i64) -> i64 {
-        let (longest, jitter) = (self.config.segment_ms, self.config.segment_jitter_ms);
+        let longest = self.config.segment_ms;
+        let jitter = self.config.segment_jitter_ms;
         let name = self.folder.file_name().unwrap_or_default().as_encoded_bytes();
         let chosen = i64::from(crc32c_append(crc32c(name), &base.to_be_bytes()));
         longest.saturating_sub(chosen.checked_rem(jitter.min(longest)).unwrap_or(0).max(0))
@@ -56,7 +58,8 @@ impl Log {
     /// Cleans up after a commit has been published: releases the memory of sealed segments' indexes and
     /// removes unnecessary segments. After a failure, the next commit or start tries again.
     pub(crate) fn tidy(&mut self) {
-        let (before, sealed) = (self.segments.len(), self.seal());
+        let before = self.segments.len();
+        let sealed = self.seal();
         let deleted = self.delete_dead();
         if sealed || self.segments.len() != before {
             self.relist();
@@ -74,7 +77,8 @@ impl Log {
 
     /// Removes segments that are entirely below the start.
     pub(crate) fn delete_dead(&mut self) -> Result<(), LogError> {
-        let (dead, mut gone) = (self.dead_count(), 0_usize);
+        let dead = self.dead_count();
+        let mut gone = 0_usize;
         let deleted = self.segments.iter().take(dead).try_for_each(|segment| {
             remove_segment(&*self.io, &segment.names)?;
             remove_file(&*self.io, &segment.names.producers)?;

@@ -54,7 +54,8 @@ fn truncate_and_resume(log: &mut Log, to: i64, start: i64, end: i64) -> Result<(
     });
     let (position, batches_end) = prepared.map_err(|source| log.failure(None, source))?;
     log.high_watermark = if end == to { log.high_watermark.min(to) } else { end };
-    (log.end, log.durable_end) = (end, end);
+    log.end = end;
+    log.durable_end = end;
     log.batches_end = batches_end;
     if !cuts {
         log.publish();

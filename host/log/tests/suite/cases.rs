@@ -113,7 +113,8 @@ fn a_tail_gap_is_a_new_segment_and_survives() {
 
 #[test]
 fn a_normal_partition_begins_an_epoch_at_every_start() {
-    let (disk, config) = (Disk::default(), Config { topic_id: (1, 2), ..Config::default() });
+    let disk = Disk::default();
+    let config = Config { topic_id: (1, 2), ..Config::default() };
     let mut log = create(&disk, &config);
     assert_eq!((entries(&log), log.position().shown_epoch), (vec![(0, 0)], 0));
     append(&mut log, &[plain(0, 0, 4)]);
@@ -231,7 +232,8 @@ fn an_empty_log_restarts_below_its_end() {
     append(&mut log, &[plain(0, 1, 10), plain(10, 1, 5)]);
     log.advance_start(15).unwrap();
     assert_eq!((log.position().start, log.position().end, entries(&log)), (15, 15, vec![(1, 15)]));
-    let (below, reaching) = (plain(8, 1, 7), plain(8, 1, 8));
+    let below = plain(8, 1, 7);
+    let reaching = plain(8, 1, 8);
     let refused = log.apply(&Commit { batches: &[placed(&below)], ..Commit::default() });
     assert!(matches!(refused, Err(ApplyError::Invalid { .. })));
     // The judge's plan includes the entry of the batch.
@@ -331,7 +333,8 @@ fn damage_in_a_sealed_segment_is_reported() {
     flush(&mut log).unwrap();
     drop(log);
     assert_eq!(segments(&disk).len(), 2);
-    let (path, index) = (log_file(0), Path::new(FOLDER).join("00000000000000000000.index"));
+    let path = log_file(0);
+    let index = Path::new(FOLDER).join("00000000000000000000.index");
     let whole = disk.bytes(&path);
     // Truncated in its last batch.
     disk.set_bytes(&path, whole[..whole.len() - 1].to_vec());
@@ -410,7 +413,8 @@ fn batches_compare_by_their_bytes() {
     let compare =
         |log: &Log, batch: &[u8]| log.compare(batch, crate::batches::header(batch).base_offset).unwrap();
     assert_eq!(compare(&log, &plain(10, 1, 3)), Comparison::Same);
-    let (other_epoch, longer) = (plain(10, 2, 3), plain(13, 1, 4));
+    let other_epoch = plain(10, 2, 3);
+    let longer = plain(13, 1, 4);
     assert_eq!(compare(&log, &other_epoch), Comparison::Differs(10));
     assert_eq!(compare(&log, &longer), Comparison::Differs(13));
     let mut other_value = plain(30, 2, 3);
@@ -464,14 +468,18 @@ fn an_inconsistent_commit_is_refused_and_changes_nothing() {
     let disk = Disk::default();
     let mut log = create(&disk, &exact());
     append(&mut log, &[plain(0, 4, 5)]);
-    let (view, operations) = (log.view(), disk.operations());
-    let (overlap, regressed, negative) = (plain(4, 4, 2), plain(5, 3, 1), plain(5, -1, 1));
+    let view = log.view();
+    let operations = disk.operations();
+    let overlap = plain(4, 4, 2);
+    let regressed = plain(5, 3, 1);
+    let negative = plain(5, -1, 1);
     let longer = [plain(5, 4, 1), vec![0]].concat();
     for batch in [&overlap, &regressed, &negative, &longer] {
         let refused = log.apply(&Commit { batches: &[placed(batch)], ..Commit::default() });
         assert!(matches!(refused, Err(ApplyError::Invalid { .. })), "{refused:?}");
     }
-    let (first, second) = (plain(5, 4, 3), plain(7, 4, 1));
+    let first = plain(5, 4, 3);
+    let second = plain(7, 4, 1);
     let twice = [placed(&first), placed(&second)];
     for commit in [
         Commit { batches: &twice, ..Commit::default() },

@@ -28,7 +28,8 @@ fn config() -> Config {
 
 fn rules() -> Compaction {
     let mut rules = Compaction::default();
-    (rules.dirty_ratio, rules.delete_retention_ms) = (0.0, RETENTION);
+    rules.dirty_ratio = 0.0;
+    rules.delete_retention_ms = RETENTION;
     rules
 }
 
@@ -93,7 +94,9 @@ fn write(log: &mut Log, rng: &mut Random, count: u64) {
 
 /// Reads like Kafka's consumer with `read_committed`. Returns its table, and the number of records besides markers.
 fn consume(reader: &LogReader) -> (Table, usize) {
-    let (mut table, mut count, view) = (Table::new(), 0, reader.view());
+    let mut table = Table::new();
+    let mut count = 0;
+    let view = reader.view();
     let mut at = view.start;
     while at < view.batches_end.min(view.stable_offset) {
         let bytes = reader.read(at, 300, view.stable_offset, true).unwrap().bytes;
@@ -117,8 +120,8 @@ fn consume(reader: &LogReader) -> (Table, usize) {
             let plain =
                 if head.attributes.codec() == Ok(Codec::None) { payload.to_vec() } else { reversed(payload) };
             for record in Records::new(&plain, head.record_count).map(Result::unwrap) {
-                let (key, offset) =
-                    (record.key.unwrap().to_vec(), head.base_offset + i64::from(record.offset_delta));
+                let key = record.key.unwrap().to_vec();
+                let offset = head.base_offset + i64::from(record.offset_delta);
                 assert_eq!(record.headers.len(), 1);
                 match record.value {
                     Some(value) => table
@@ -161,8 +164,11 @@ fn restart(log: Log, disk: &Disk, rng: &mut Random) -> Log {
 fn only_the_last_values_remain_after_any_failures() {
     for seed in seeds(300) {
         println!("VERBATIM_SEED={seed}");
-        let (disk, mut rng, mut now) = (Disk::new(seed), Random::new(seed), NOW);
-        let (mut log, mut whole) = (create(&disk, &config()), create(&Disk::default(), &config()));
+        let disk = Disk::new(seed);
+        let mut rng = Random::new(seed);
+        let mut now = NOW;
+        let mut log = create(&disk, &config());
+        let mut whole = create(&Disk::default(), &config());
         for _ in 0..12 {
             if rng.one_in(2) {
                 let count = rng.below(30);
@@ -172,7 +178,9 @@ fn only_the_last_values_remain_after_any_failures() {
             let mut rules = rules();
             rules.keys_max = if rng.one_in(3) { 3 } else { 100 };
             now += rng.below(2 * RETENTION as u64) as i64;
-            let (after, kind, lives) = (rng.below(120), rng.below(8) as usize, disk.lives());
+            let after = rng.below(120);
+            let kind = rng.below(8) as usize;
+            let lives = disk.lives();
             match [Fault::Fail, Fault::Full, Fault::Tear, Fault::Late, Fault::Stop].get(kind) {
                 Some(fault) => disk.set_fault(after, *fault),
                 None if kind < 7 => disk.set_power_loss(after, Loss::Random),
@@ -203,12 +211,14 @@ fn a_power_loss_at_each_operation_of_a_pass_loses_nothing() {
     for seed in seeds(5) {
         println!("VERBATIM_SEED={seed}");
         for operation in 0.. {
-            let (disk, mut rng) = (Disk::new(seed.wrapping_add(operation)), Random::new(seed));
+            let disk = Disk::new(seed.wrapping_add(operation));
+            let mut rng = Random::new(seed);
             let mut log = create(&disk, &config());
             write(&mut log, &mut rng, 30);
             compact(&mut log, NOW, &rules()).unwrap();
             write(&mut log, &mut rng, 20);
-            let (before, lives) = (state(&log), disk.lives());
+            let before = state(&log);
+            let lives = disk.lives();
             disk.set_power_loss(operation, Loss::Random);
             let _ = compact(&mut log, NOW + RETENTION, &rules());
             disk.clear_faults();
@@ -225,7 +235,8 @@ fn a_power_loss_at_each_operation_of_a_pass_loses_nothing() {
 
 #[test]
 fn segments_and_markers_do_not_accumulate() {
-    let (disk, mut rng) = (Disk::default(), Random::new(1));
+    let disk = Disk::default();
+    let mut rng = Random::new(1);
     let mut log = create(&disk, &Config { segment_bytes: 1 << 20, ..config() });
     for round in 0..100 {
         write(&mut log, &mut rng, 20);
@@ -251,7 +262,8 @@ fn the_settings_determine_when_records_are_removed() {
     assert!(!compact(&mut log, NOW, &other).unwrap());
     assert!(compact(&mut log, NOW, &rules()).unwrap());
     assert!(!compact(&mut log, NOW + RETENTION - 1, &rules()).unwrap());
-    (other.min_lag_ms, other.keeps_deletions) = (0, true);
+    other.min_lag_ms = 0;
+    other.keeps_deletions = true;
     assert!(!compact(&mut log, NOW + RETENTION, &other).unwrap());
     assert_eq!(offsets(&log), [1, 2, 3]);
     assert!(compact(&mut log, NOW + RETENTION, &rules()).unwrap());
@@ -360,10 +372,12 @@ fn a_batch_that_becomes_readable_does_not_outlive_its_tombstone() {
 fn readers_see_the_same_values_during_a_compaction() {
     for seed in seeds(30) {
         println!("VERBATIM_SEED={seed}");
-        let (disk, mut rng) = (Disk::new(seed), Random::new(seed));
+        let disk = Disk::new(seed);
+        let mut rng = Random::new(seed);
         let mut log = create(&disk, &config());
         write(&mut log, &mut rng, 300);
-        let (reader, is_done) = (log.reader(), AtomicBool::new(false));
+        let reader = log.reader();
+        let is_done = AtomicBool::new(false);
         let expected = consume(&reader).0;
         std::thread::scope(|scope| {
             scope.spawn(|| {

@@ -71,7 +71,9 @@ fn an_offset_that_is_too_high_removes_no_later_batch() {
 
 /// Returns batches for a few segments, with gaps, epochs and a transaction.
 fn some(random: &mut Random, is_exact: bool) -> Vec<Vec<u8>> {
-    let (mut batches, mut base, mut epoch) = (Vec::new(), 0, 0);
+    let mut batches = Vec::new();
+    let mut base = 0;
+    let mut epoch = 0;
     for index in 0..20 {
         if is_exact && random.one_in(4) {
             base += 1 + random.below(3) as i64;
@@ -120,7 +122,9 @@ fn a_damaged_byte_removes_no_other_batch() {
     for seed in seeds(400) {
         println!("VERBATIM_SEED={seed}");
         let mut random = Random::new(seed);
-        let (is_exact, marked, clean) = (random.one_in(2), !random.one_in(3), random.one_in(3));
+        let is_exact = random.one_in(2);
+        let marked = !random.one_in(3);
+        let clean = random.one_in(3);
         let segment_bytes = if random.one_in(2) { 1 << 20 } else { 700 };
         let config = Config { exact: is_exact, segment_bytes, index_interval_bytes: 200, ..exact() };
         let batches = some(&mut random, is_exact);
@@ -311,7 +315,8 @@ fn a_missing_segment_file_is_reported_and_its_offsets_are_not_reused() {
                 try_open(&disk, &config).unwrap().0.close().unwrap();
             }
             let names = crate::cases::segments(&disk);
-            let (gone, hint) = (file(&names[index]), format!("closed {closed}, segment {index}"));
+            let gone = file(&names[index]);
+            let hint = format!("closed {closed}, segment {index}");
             let lost = disk.bytes(&gone);
             disk.remove(&gone).unwrap();
             for _ in 0..2 {

@@ -113,7 +113,8 @@ fn a_partition_folder_is_kafkas() {
 
 #[test]
 fn files_replaced_together_do_not_depend_on_a_failed_replacement() {
-    let (disk, data) = (Disk::default(), Path::new("/data"));
+    let disk = Disk::default();
+    let data = Path::new("/data");
     disk.create_folder(data).unwrap();
     let together = DeferredSync::new(Arc::new(disk.clone()));
     let replace = |name, content| atomic_replace(&together, &data.join(name), "notes", 1, content);
@@ -178,7 +179,8 @@ fn without_timestamps_a_segment_is_as_old_as_its_file() {
     let retention = Retention { bytes: None, ms: Some(1_000), segments_max: 10 };
     assert_eq!(log.retain(6_000, &retention).unwrap(), Removed { start: 0, ..Removed::default() });
     let removed = log.retain(6_001, &retention).unwrap();
-    let (bytes, reason) = (2 * length, Reason::Time);
+    let bytes = 2 * length;
+    let reason = Reason::Time;
     let first = RemovedSegment { base: 0, bytes, largest_timestamp: 5_000, reason };
     assert_eq!(removed, Removed { segments: vec![first], start: 4, more: false });
     assert_eq!(removed.bytes(), bytes);
@@ -189,7 +191,8 @@ fn without_timestamps_a_segment_is_as_old_as_its_file() {
     let (mut log, _) = leader::open(&folder, &Config { segment_ms: 1_000, ..config }, disk()).unwrap();
     let mut add = |base, now_ms| {
         let batch = plain_at(base, 1, 2, -1);
-        let (batches, now_ms) = ([placed(&batch)], Some(now_ms));
+        let batches = [placed(&batch)];
+        let now_ms = Some(now_ms);
         log.apply(&Commit { batches: &batches, now_ms, ..Commit::default() }).unwrap();
     };
     let is_there = |base: i64| folder.join(format!("{base:020}.log")).exists();

@@ -33,14 +33,18 @@ pub(crate) struct Layout {
 
 impl Segment {
     fn new(base: i64) -> Self {
-        let (first, created, largest, last_time) = (None, None, -1, -1);
+        let first = None;
+        let created = None;
+        let largest = -1;
+        let last_time = -1;
         Self { base, length: 0, first, created, largest, offsets: 0, times: 0, last_time, since: 0 }
     }
 
     fn add(&mut self, batch: &[u8], interval: u32, now: Option<i64>) {
         let timestamp = header(batch).max_timestamp;
         if self.length == 0 {
-            (self.first, self.created) = (Some(timestamp), now);
+            self.first = Some(timestamp);
+            self.created = now;
         }
         // After a restart, the creation time is that of the first append that needs it.
         self.created = self.created.or(now);
@@ -74,7 +78,8 @@ impl Layout {
             // A sealed segment keeps its time index, with the entries that each close has added.
             let times = folder.join(name).with_extension("timeindex");
             if Some(name) != names.last() && files.contains(&times) {
-                (segment.times, segment.last_time) = (disk.bytes(&times).len() / 12, segment.largest);
+                segment.times = disk.bytes(&times).len() / 12;
+                segment.last_time = segment.largest;
             }
             segment
         });
@@ -96,14 +101,16 @@ impl Layout {
         let last = self.segments.last_mut().unwrap();
         last.created = None;
         if last.largest > last.last_time {
-            (last.times, last.last_time) = (last.times + 1, last.largest);
+            last.times = last.times + 1;
+            last.last_time = last.largest;
         }
         self.advance_start(start, end);
     }
 
     pub(crate) fn append(&mut self, batch: &[u8], now: i64) {
-        let (config, base, timestamp) =
-            (&self.config, header(batch).base_offset, header(batch).max_timestamp);
+        let config = &self.config;
+        let base = header(batch).base_offset;
+        let timestamp = header(batch).max_timestamp;
         let last = self.segments.last().unwrap();
         let name = self.folder.file_name().unwrap().as_encoded_bytes();
         let jitter = match config.segment_jitter_ms.min(config.segment_ms) {
@@ -148,7 +155,8 @@ impl Layout {
             let is_last_and_empty = index + 1 == ends.len() && self.segments[index].length == 0;
             index < ends.len() && ends[index] <= high_watermark && !is_last_and_empty
         };
-        let (mut due, mut at) = (Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut at = 0;
         let mut left: u64 = self.segments.iter().map(|segment| segment.length).sum();
         while let Some(bytes) = retention.bytes.filter(|_| may_go(at)) {
             if left < bytes + self.segments[at].length {

@@ -58,7 +58,8 @@ impl Model {
             epochs.assign(0, 0);
         }
         let shown_epoch = if exact { -1 } else { 0 };
-        let (batches, digests) = (Vec::new(), Vec::new());
+        let batches = Vec::new();
+        let digests = Vec::new();
         Self { exact, start: 0, end: 0, high_watermark: 0, shown_epoch, epochs, batches, digests }
     }
 
@@ -273,7 +274,8 @@ fn no_codec(codec: Codec, _: &[u8]) -> Result<Bytes, String> {
 /// Reads everything from the start to the end, in small pieces.
 pub(crate) fn read_all(log: &Log) -> Vec<u8> {
     let reader = log.reader();
-    let (mut at, end) = (log.position().start, log.position().end);
+    let mut at = log.position().start;
+    let end = log.position().end;
     let mut all = Vec::new();
     while at < end {
         let bytes = reader.read(at, 300, end, true).unwrap().bytes;

@@ -91,9 +91,11 @@ fn one_seed_repeats_a_run() {
 impl World {
     fn new(seed: u64, kind: Kind) -> Self {
         println!("VERBATIM_SEED={seed} {kind:?}");
-        let (exact, keeps_received) = (kind != Kind::Normal, kind == Kind::Rewriting);
+        let exact = kind != Kind::Normal;
+        let keeps_received = kind == Kind::Rewriting;
         let mut rng = Random::new(seed);
-        let (disk, folder) = (Disk::new(seed), PathBuf::from("/data/topic-0"));
+        let disk = Disk::new(seed);
+        let folder = PathBuf::from("/data/topic-0");
         let config = Config {
             exact,
             keeps_received,
@@ -339,8 +341,9 @@ impl World {
                 model = model.steps(&request).pop().unwrap();
             }
             if self.rng.one_in(3) {
-                let (start, end, epoch) =
-                    (model.start, model.end + self.rng.below(9) as i64, model.shown_epoch);
+                let start = model.start;
+                let end = model.end + self.rng.below(9) as i64;
+                let epoch = model.shown_epoch;
                 request.source = Some(SourcePosition { start, end, epoch });
             }
         }
@@ -411,7 +414,8 @@ impl World {
 
     /// Returns a batch boundary, an offset in a gap, or the log end.
     fn cut_target(&mut self) -> Option<i64> {
-        let (start, end) = (self.model.start, self.model.end);
+        let start = self.model.start;
+        let end = self.model.end;
         let mut targets = vec![end, start + self.rng.below((end - start) as u64 + 1) as i64];
         for batch in &self.model.batches {
             targets.extend([header(batch).base_offset, next(batch)]);

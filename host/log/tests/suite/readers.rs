@@ -29,7 +29,8 @@ fn reads_give_whole_batches_within_bounds() {
     let mut log = create(&disk, &Config { segment_bytes: 300, index_interval_bytes: 0, ..exact() });
     let batches = [plain(10, 1, 3), plain(13, 1, 3), plain(30, 1, 3), plain(33, 1, 3)];
     append(&mut log, &batches);
-    let (reader, one) = (log.reader(), batches[0].len());
+    let reader = log.reader();
+    let one = batches[0].len();
     let read = |offset, max, bound, min_one| reader.read(offset, max, bound, min_one).unwrap().bytes;
     assert_eq!(
         read(11, 10_000, 36, true),
@@ -148,7 +149,8 @@ fn read_along(reader: &LogReader, done: &AtomicBool) -> u64 {
             }
             Err(error) => panic!("{error}"),
         };
-        let (mut expected, mut newest) = (at, 0);
+        let mut expected = at;
+        let mut newest = 0;
         for frame in frames(&fetched.bytes) {
             let batch = Batch::parse(frame.bytes()).unwrap();
             assert_eq!(batch.header().base_offset, expected);
@@ -191,7 +193,9 @@ fn a_read_never_mixes_two_histories() {
 /// Reads from positions in the whole log. Each read must return whole batches from the requested offset on,
 /// or report that the offset is out of range.
 fn read_beside_retention(reader: &LogReader, done: &AtomicBool, seed: i64) -> (u64, u64) {
-    let (mut whole, mut gone, mut at) = (0, 0, seed);
+    let mut whole = 0;
+    let mut gone = 0;
+    let mut at = seed;
     while !done.load(Ordering::Relaxed) {
         let view = reader.view();
         at = (at * 31 + 7) % 1_009;

@@ -71,7 +71,8 @@ fn every_batch_must_bring_its_digest() {
     let disk = Disk::default();
     let mut log = create(&disk, &keeping());
     assert!(log.keeps_received());
-    let (first, second) = (plain(0, 1, 3), plain(3, 1, 3));
+    let first = plain(0, 1, 3);
+    let second = plain(3, 1, 3);
     let lacking = Placed { received: None, ..placed(&second) };
     let operations = disk.operations();
     let refused = log.apply(&Commit { batches: &[placed(&first), lacking], ..Commit::default() });
@@ -277,7 +278,8 @@ fn promotion_removes_digests() {
         assert_eq!(compare(&log, &plain(3, 1, 3), 8), Comparison::Same);
         assert_eq!(compare(&log, &plain(3, 2, 3), 1), Comparison::Differs(3));
         for _ in 0..4 {
-            let (end, epoch) = (log.position().end, log.position().shown_epoch);
+            let end = log.position().end;
+            let epoch = log.position().shown_epoch;
             append_without(&mut log, &plain(end, epoch, 3));
         }
         flush(&mut log).unwrap();

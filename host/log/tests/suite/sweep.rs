@@ -16,7 +16,10 @@ fn config() -> Config {
 
 fn apply(log: &mut Log, request: &Request) -> Result<(), ApplyError> {
     let batches = request.placed();
-    let (cut, end, start, source) = (request.cut, request.end, request.start, request.source);
+    let cut = request.cut;
+    let end = request.end;
+    let start = request.start;
+    let source = request.source;
     let entries = &request.entries[..];
     let commit =
         verbatim_log::Commit { cut, entries, batches: &batches, end, start, source, ..Default::default() };
@@ -93,7 +96,8 @@ fn restart((disk, config): (&Disk, &Config), states: &[Model], model: &mut Model
         (state.start, state.end) == (position.start, position.end) && state.has_digests(&log, hint)
     };
     *model = states.iter().find(fits).expect(hint).clone();
-    (model.epochs, model.shown_epoch) = (log.epochs().clone(), position.shown_epoch);
+    model.epochs = log.epochs().clone();
+    model.shown_epoch = position.shown_epoch;
     model.high_watermark = model.end;
     log
 }
@@ -170,8 +174,10 @@ fn failed_retention_is_undone_or_completed() {
             for operation in 0.. {
                 let disk = Disk::new(operation);
                 let (mut log, config) = normal(&disk);
-                let (bytes_before, producer) = (read_all(&log), log.producer(9).cloned());
-                let (before, position) = (disk.operations(), log.position());
+                let bytes_before = read_all(&log);
+                let producer = log.producer(9).cloned();
+                let before = disk.operations();
+                let position = log.position();
                 disk.set_fault(operation, fault);
                 let result = log.retain(0, &retention);
                 disk.clear_faults();

@@ -87,7 +87,8 @@ impl Image {
 
     fn change_partition(&mut self, place: Place, mut change: Change, time_ms: i64) -> Result<(), Dangling> {
         let (topic, index) = place;
-        let (elr, last_known) = (change.elr.take(), change.last_known_elr.take());
+        let elr = change.elr.take();
+        let last_known = change.last_known_elr.take();
         let partition = self.topic_mut(topic).ok().and_then(|topic| topic.partitions.get_mut(index));
         let partition = partition.ok_or_else(|| unknown_partition(topic, index))?;
         let before = Arc::clone(partition);

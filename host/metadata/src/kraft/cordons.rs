@@ -64,7 +64,8 @@ impl Member {
         if hosts.is_empty() {
             return request.await;
         }
-        let ((open, opened), (done, ended)) = (oneshot::channel(), oneshot::channel::<()>());
+        let (open, opened) = oneshot::channel();
+        let (done, ended) = oneshot::channel::<()>();
         let (restoring, restored) = oneshot::channel::<()>();
         let heartbeats = Arc::clone(&self.heartbeats);
         // A task completes this even if the caller gives up.

@@ -119,7 +119,8 @@ async fn missing_permissions(broker: &Connection) -> Result<Vec<&'static str>, C
 async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Settings, Setback> {
     let mut asked = JoinSet::new();
     for (node, address) in brokers {
-        let (address, client) = (address.clone(), client.clone());
+        let address = address.clone();
+        let client = client.clone();
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(text(&node.to_string()))

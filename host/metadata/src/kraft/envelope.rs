@@ -102,21 +102,29 @@ impl Member {
 /// Returns all replicas in the frame of an AlterPartitionReassignments. A cancellation has none.
 fn replicas_in(request: &[u8]) -> Read<Vec<i32>> {
     let mut fields = Fields::new(request);
-    let (_api, version, _correlation_id) = (fields.i16()?, fields.i16()?, fields.i32()?);
+    let _api = fields.i16()?;
+    let version = fields.i16()?;
+    let _correlation_id = fields.i32()?;
     if version > 1 || request.len() > REQUEST_BYTES_MAX {
         return Err(Malformed);
     }
     let client_id_length = usize::try_from(fields.i16()?).unwrap_or(0);
-    let (_client_id, _tags, _timeout) = (fields.take(client_id_length)?, fields.tags()?, fields.i32()?);
+    let _client_id = fields.take(client_id_length)?;
+    let _tags = fields.tags()?;
+    let _timeout = fields.i32()?;
     if version == 1 {
         let _allows_other_factor = fields.bool()?;
     }
     let partition = |fields: &mut Fields<'_>| {
-        let (_index, replicas, _tags) = (fields.i32()?, fields.array(Fields::i32)?, fields.tags()?);
+        let _index = fields.i32()?;
+        let replicas = fields.array(Fields::i32)?;
+        let _tags = fields.tags()?;
         Ok(replicas)
     };
     let topics = fields.array(|fields| {
-        let (_name, partitions, _tags) = (fields.string()?, fields.array(partition)?, fields.tags()?);
+        let _name = fields.string()?;
+        let partitions = fields.array(partition)?;
+        let _tags = fields.tags()?;
         Ok(partitions.concat())
     })?;
     Ok(topics.concat())

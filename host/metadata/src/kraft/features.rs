@@ -46,7 +46,8 @@ impl Member {
     #[must_use]
     pub fn features(&self) -> Features {
         // The levels must not be older than their epoch.
-        let (epoch, image) = (self.heartbeats.progress.last_offset(), self.image());
+        let epoch = self.heartbeats.progress.last_offset();
+        let image = self.image();
         let stock = image.brokers.iter().filter(|(_, broker)| !broker.is_host);
         let node = stock.min_by_key(|(_, broker)| !broker.is_active()).map(|(node, _)| node);
         let supported = node.and_then(|node| image.supported.get(node)).map(|levels| (**levels).clone());

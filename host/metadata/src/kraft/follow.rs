@@ -179,8 +179,8 @@ impl Follower {
 
     /// Asks each controller in turn, and follows the log of the active one until it has caught up.
     pub(super) async fn catch_up(&mut self) -> Result<Active, Failures> {
-        let (mut candidates, mut failures) =
-            (VecDeque::from(self.controllers.candidates()), Failures::default());
+        let mut candidates = VecDeque::from(self.controllers.candidates());
+        let mut failures = Failures::default();
         while let Some(address) = candidates.pop_front() {
             if failures.0.iter().any(|(asked, _)| *asked == address) {
                 continue;
@@ -228,7 +228,8 @@ impl Follower {
     /// Follows the log until it cannot be applied, and returns the reason.
     pub(super) async fn run(mut self, active: Active) -> Interruption {
         self.replica_id = self.identity.node;
-        let (mut found, mut reported) = (Ok(active), false);
+        let mut found = Ok(active);
+        let mut reported = false;
         loop {
             let Failures(mut failures) = match found {
                 Ok(active) => {
@@ -272,7 +273,8 @@ impl Follower {
         let endpoints = response.node_endpoints.clone();
         let partition = partition_of(response).ok_or(Interruption::Incomplete("the metadata partition"))?;
         if partition.snapshot_id.end_offset >= 0 {
-            let (offset, epoch) = (partition.snapshot_id.end_offset, partition.snapshot_id.epoch);
+            let offset = partition.snapshot_id.end_offset;
+            let epoch = partition.snapshot_id.epoch;
             self.load_snapshot(connection, Position { offset, epoch }).await?;
             self.publish();
             return Ok(None);

@@ -118,7 +118,9 @@ pub(super) async fn join(config: JoinConfig, admit: Admit, waits: bool) -> Resul
 
 /// Registers the host as soon as the earlier session of its node id has expired.
 async fn register(heartbeats: &HeartbeatTask, previous: i64, waits: bool) -> Result<(), JoinError> {
-    let (began, mut backoff, mut reported) = (Instant::now(), Backoff::default(), false);
+    let began = Instant::now();
+    let mut backoff = Backoff::default();
+    let mut reported = false;
     loop {
         let Err(Setback { can_pass, error }) = heartbeats.register(previous).await else { return Ok(()) };
         match error {

@@ -49,7 +49,8 @@ fn in_turn(all: &[String], round: usize, count: usize) -> Vec<String> {
 
 /// Records if these brokers have no newer metadata than this host. The epoch of their features is the offset of their last record.
 async fn compare(heartbeats: &HeartbeatTask, addresses: Vec<String>) {
-    let (now, mut asked) = (Instant::now(), JoinSet::new());
+    let now = Instant::now();
+    let mut asked = JoinSet::new();
     for address in addresses {
         let brokers = Arc::clone(&heartbeats.brokers);
         asked.spawn(async move { timeout(RESPONSE_MAX, brokers.versions(&address)).await.ok()?.ok() });

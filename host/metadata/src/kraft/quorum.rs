@@ -10,8 +10,10 @@ const VOTERS: i16 = 6;
 impl Quorum {
     /// Returns the quorum after a control record, or `None` if the record is about something else.
     pub(super) fn after(&self, key: &[u8], value: &[u8]) -> Read<Option<Self>> {
-        let (mut key, mut fields) = (Fields::new(key), Fields::new(value));
-        let (_key_version, kind) = (key.i16()?, key.i16()?);
+        let mut key = Fields::new(key);
+        let mut fields = Fields::new(value);
+        let _key_version = key.i16()?;
+        let kind = key.i16()?;
         if ![KRAFT_VERSION, VOTERS].contains(&kind) || fields.i16()? != 0 {
             return Ok(None);
         }
@@ -23,9 +25,12 @@ impl Quorum {
 }
 
 fn voter(fields: &mut Fields<'_>) -> Read<Vec<(String, String)>> {
-    let (_node, _directory) = (fields.i32()?, fields.uuid()?);
+    let _node = fields.i32()?;
+    let _directory = fields.uuid()?;
     let listeners = fields.array(|fields| {
-        let (name, host, port) = (fields.string()?, fields.string()?, fields.u16()?);
+        let name = fields.string()?;
+        let host = fields.string()?;
+        let port = fields.u16()?;
         fields.tags()?;
         Ok((name, format!("{host}:{port}")))
     })?;

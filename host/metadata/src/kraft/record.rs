@@ -204,9 +204,13 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
     if version >= 2 {
         let _is_migrating = fields.bool()?;
     }
-    let (incarnation, epoch) = (fields.uuid()?, fields.i64()?);
+    let incarnation = fields.uuid()?;
+    let epoch = fields.i64()?;
     let listeners = fields.array(|fields| {
-        let (name, host, port, protocol) = (fields.string()?, fields.string()?, fields.u16()?, fields.i16()?);
+        let name = fields.string()?;
+        let host = fields.string()?;
+        let port = fields.u16()?;
+        let protocol = fields.i16()?;
         fields.tags()?;
         Ok(Listener { name, host, port, protocol })
     })?;
@@ -217,7 +221,8 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
     })?;
     let supported: Levels = features.into_iter().collect();
     let is_host = supported.contains_key(HOST);
-    let (rack, fenced) = (fields.nullable_string()?, fields.bool()?);
+    let rack = fields.nullable_string()?;
+    let fenced = fields.bool()?;
     let shutting_down = version >= 1 && fields.bool()?;
     let mut broker =
         Broker { epoch, incarnation, listeners, is_host, rack, fenced, shutting_down, ..Broker::default() };
@@ -233,7 +238,8 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
 
 /// Reads a change of a broker's state. A value of 1 sets a state, -1 ends it, and 0 does not change it.
 fn broker_change(mut fields: Fields<'_>) -> Read<Record> {
-    let (node, _epoch) = (fields.i32()?, fields.i64()?);
+    let node = fields.i32()?;
+    let _epoch = fields.i64()?;
     let mut change = BrokerChange::default();
     for (tag, mut field) in fields.tags()? {
         match tag {
@@ -257,10 +263,16 @@ fn state(value: i8) -> Read<Option<bool>> {
 }
 
 fn partition(version: u32, mut fields: Fields<'_>) -> Read<Record> {
-    let (index, topic) = (fields.i32()?, fields.uuid()?);
+    let index = fields.i32()?;
+    let topic = fields.uuid()?;
     let mut nodes = || fields.array(Fields::i32);
-    let (replicas, isr, removing, adding) = (nodes()?, nodes()?, nodes()?, nodes()?);
-    let (leader, leader_epoch, partition_epoch) = (fields.i32()?, fields.i32()?, fields.i32()?);
+    let replicas = nodes()?;
+    let isr = nodes()?;
+    let removing = nodes()?;
+    let adding = nodes()?;
+    let leader = fields.i32()?;
+    let leader_epoch = fields.i32()?;
+    let partition_epoch = fields.i32()?;
     let partition = Partition { replicas, isr, adding, removing, leader, leader_epoch, partition_epoch };
     if version >= 1 {
         let _directories = fields.array(Fields::uuid)?;
@@ -277,7 +289,8 @@ fn partition(version: u32, mut fields: Fields<'_>) -> Read<Record> {
 }
 
 fn partition_change(mut fields: Fields<'_>) -> Read<Record> {
-    let (index, topic) = (fields.i32()?, fields.uuid()?);
+    let index = fields.i32()?;
+    let topic = fields.uuid()?;
     let mut change = Change::default();
     for (tag, mut field) in fields.tags()? {
         match tag {

@@ -44,15 +44,19 @@ pub(super) fn read(kind: u32, mut fields: Fields<'_>) -> Read<Option<Change>> {
         }
         ACL_REMOVED => Change::AclRemoved(fields.uuid()?),
         CREDENTIAL => {
-            let (user, mechanism) = (fields.string()?, fields.i8()?);
-            let (salt, stored_key, server_key) = (fields.bytes()?, fields.bytes()?, fields.bytes()?);
+            let user = fields.string()?;
+            let mechanism = fields.i8()?;
+            let salt = fields.bytes()?;
+            let stored_key = fields.bytes()?;
+            let server_key = fields.bytes()?;
             let iterations = u32::try_from(fields.i32()?).map_err(|_| Malformed)?;
             Change::Credential(user, mechanism, Credential { salt, stored_key, server_key, iterations })
         }
         CREDENTIAL_REMOVED => Change::CredentialRemoved(fields.string()?, fields.i8()?),
         QUOTA => quota(fields)?,
         TOKEN => {
-            let (_owner, _requester) = (fields.string()?, fields.string()?);
+            let _owner = fields.string()?;
+            let _requester = fields.string()?;
             let _renewers = fields.array(Fields::string)?;
             let _times = (fields.i64()?, fields.i64()?, fields.i64()?);
             Change::Token(fields.string()?)
@@ -70,7 +74,9 @@ fn quota(mut fields: Fields<'_>) -> Read<Change> {
     })?;
     // Kafka treats the parts as a map, so their order must not distinguish entities.
     entity.sort();
-    let (key, value, is_removed) = (fields.string()?, fields.f64()?, fields.bool()?);
+    let key = fields.string()?;
+    let value = fields.f64()?;
+    let is_removed = fields.bool()?;
     // A rate below 1 still permits something. One that no client can reach is no limit.
     let whole = format!("{:.0}", value.max(1.0)).parse().ok();
     Ok(Change::Quota(entity, key, whole.filter(|_| !is_removed)))
@@ -101,7 +107,8 @@ mod tests {
 
     #[test]
     fn the_order_of_an_entity_does_not_matter() {
-        let (user, client): (&[u8], &[u8]) = (b"\x05user\x00\x00", b"\x0aclient-id\x00\x00");
+        let user: &[u8] = b"\x05user\x00\x00";
+        let client: &[u8] = b"\x0aclient-id\x00\x00";
         let mut security = Security::default();
         for (first, second, is_removed) in [(user, client, false), (client, user, true)] {
             let bytes =

@@ -53,8 +53,10 @@ pub(super) fn to_target(all: &mut Settings, target: &TopicSettings) -> Option<(&
 /// Replaces both limits of timestamps by the wider one, so that the target refuses no record which the source accepts.
 fn merge_limits(all: &mut Settings) -> Option<(&'static str, i64, i64)> {
     let limit = |name: &'static str| Some((all.get(name)?.value.as_ref()?.parse::<i64>().ok()?, name));
-    let (after, before) = (limit(AFTER_MAX)?, limit(BEFORE_MAX)?);
-    let ((narrow, name), (wide, _)) = (after.min(before), after.max(before));
+    let after = limit(AFTER_MAX)?;
+    let before = limit(BEFORE_MAX)?;
+    let (narrow, name) = after.min(before);
+    let (wide, _) = after.max(before);
     all.retain(|name, _| name != AFTER_MAX && name != BEFORE_MAX);
     all.insert(DIFFERENCE_MAX.to_owned(), Setting::new(None, Some(&wide.to_string())));
     (narrow < wide).then_some((name, narrow, wide))

@@ -160,7 +160,8 @@ pub(crate) async fn await_change(cluster: &Cluster, acls: &[Acl], exist: bool) -
 
 /// Waits until a broker has all of these ACLs, or none. They have the same operation.
 async fn spread(cluster: &Cluster, node: i32, acls: &[Acl], exist: bool) -> Result<(), ClusterError> {
-    let (what, deadline) = ("DescribeAcls", Instant::now() + SPREAD_MAX);
+    let what = "DescribeAcls";
+    let deadline = Instant::now() + SPREAD_MAX;
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(Acl::TOPIC)
         .with_resource_name_filter(None)

@@ -48,8 +48,10 @@ impl Copies {
         topic: &TopicInfo,
         partition: &Partition,
     ) -> Result<Option<foreign::Unexpected>, ClusterError> {
-        let (cluster, store) = (&self.claims.cluster, &self.claims.store);
-        let (state, end) = (store.state(&topic.name)?, offset(cluster, partition, At::Latest, false).await?);
+        let cluster = &self.claims.cluster;
+        let store = &self.claims.store;
+        let state = store.state(&topic.name)?;
+        let end = offset(cluster, partition, At::Latest, false).await?;
         let stored =
             store.get::<Checkpoint>(&state.claim, Some(partition.index))?.filter(|_| state.is_of(topic.id));
         let producer = state.claim.producers.map_or(i64::MIN, |(records, _)| records);
@@ -75,7 +77,8 @@ impl Copies {
         topics: &[(&TopicInfo, uuid::Uuid)],
         mandate: &Mandate,
     ) -> Result<(), ClusterError> {
-        let (store, mut proposals) = (&self.claims.store, Vec::new());
+        let store = &self.claims.store;
+        let mut proposals = Vec::new();
         for &(topic, source_topic_id) in topics {
             let state = store.state(&topic.name)?;
             // A mirror may be about to claim the topic that it has created.
@@ -121,7 +124,8 @@ impl Copies {
     /// The cluster refuses a change, the topic was promoted, or consumers would see fillers.
     pub fn release<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(async move {
-            let (claims, store) = (&self.claims, &self.claims.store);
+            let claims = &self.claims;
+            let store = &self.claims.store;
             let Some(mut state) = claims.states(&[topic]).await?.remove(topic) else { return Ok(()) };
             self.check_releasable(topic)?;
             if state.stage != Stage::Aborted {
@@ -160,8 +164,8 @@ impl Copies {
         let mut checkpoints = self.claims.store.all::<Checkpoint>(claim)?;
         let last = checkpoints.keys().copied().max().unwrap_or(-1);
         let reading = (0..=last).map(|index| {
-            let (partition, checkpoint) =
-                (Partition { topic: claim.topic.clone(), index }, checkpoints.remove(&index));
+            let partition = Partition { topic: claim.topic.clone(), index };
+            let checkpoint = checkpoints.remove(&index);
             Box::pin(async move {
                 let Some(checkpoint) = checkpoint else { return Ok(0) };
                 match self.copied_end(&partition, &checkpoint).await {
@@ -250,7 +254,8 @@ impl Copies {
 
     /// Ends the transactions that killed mirrors have left open. Their markers would reach the next topic with the name.
     pub(crate) async fn end_transactions(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
-        let (cluster, mut ids) = (&self.claims.cluster, Vec::new());
+        let cluster = &self.claims.cluster;
+        let mut ids = Vec::new();
         for state in states {
             let checkpoints = self.claims.store.all::<Checkpoint>(&state.claim)?;
             for (index, open) in checkpoints.into_iter().filter(|(_, one)| one.is_open) {

@@ -65,7 +65,8 @@ impl Copies {
             if entries.peek().is_none() {
                 return Ok(());
             }
-            let (store, owner) = (&self.claims.store, owner(name));
+            let store = &self.claims.store;
+            let owner = owner(name);
             let prepared = self.claims.prepare_state_topic(false).await;
             prepared.map_err(|denied| ClusterError::Contradictory(denied.to_string()))?;
             store.sync().await?;
@@ -86,7 +87,8 @@ impl Copies {
     /// The state topic cannot be read.
     pub fn additions<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Additions, ClusterError>> {
         Box::pin(async move {
-            let (store, mut all) = (&self.claims.store, Additions::default());
+            let store = &self.claims.store;
+            let mut all = Additions::default();
             if self.claims.has_state_topic().await? {
                 store.sync().await?;
             }

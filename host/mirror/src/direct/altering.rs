@@ -120,7 +120,8 @@ impl Claims {
     ) -> Result<(), Denied> {
         let Err(error) = self.permit(std::slice::from_ref(made)).check().await else { return Ok(()) };
         // The checks of a sealed copy may have missed the change.
-        let (topic, now) = (made.topic(), self.store.state(made.topic())?);
+        let topic = made.topic();
+        let now = self.store.state(made.topic())?;
         if now.stage == Stage::Sealed {
             self.store.advance(&now.then(Stage::Copy)).await?;
         }
@@ -165,8 +166,8 @@ impl Claims {
                 self.cluster.without_permit().swap_settings(topic, &requests::alter(topic, &repairs)).await?;
             result(response)?;
             let theirs = |(name, ours): Change| {
-                let (theirs, before) =
-                    (own(replaced.as_ref()?, &name), expected.insert(name.clone(), ours.clone())?);
+                let theirs = own(replaced.as_ref()?, &name);
+                let before = expected.insert(name.clone(), ours.clone())?;
                 // A broker that lags shows the value that is being repaired.
                 [before, ours, own(present, &name)]
                     .iter()

@@ -260,7 +260,8 @@ impl Batcher {
         requests: Vec<Request>,
         permit: Option<Arc<dyn Permit>>,
     ) -> impl Future<Output = Vec<Outcome>> + use<> {
-        let (count, (response, outcomes)) = (requests.len(), oneshot::channel());
+        let count = requests.len();
+        let (response, outcomes) = oneshot::channel();
         let job = Job { leader: leader.clone(), requests, permit, response };
         let queue = self.queue(leader.node, job.kind());
         lock(&queue.jobs).push_back(job);
@@ -283,7 +284,8 @@ impl Batcher {
         let mut queues = lock(&self.queues);
         let (queue, workers) = queues.entry((node, kind)).or_default();
         while workers.len() < connections {
-            let (cluster, round_trip) = (self.cluster.clone(), Arc::clone(&self.round_trip));
+            let cluster = self.cluster.clone();
+            let round_trip = Arc::clone(&self.round_trip);
             workers.spawn(Worker { cluster, node, kind, queue: Arc::clone(queue), round_trip }.run());
         }
         Arc::clone(queue)
@@ -361,7 +363,8 @@ impl Queue {
             // Yield, so that the partitions that have just got their responses can add their next jobs to this request.
             tokio::task::yield_now().await;
             let (taken, has_more) = {
-                let (mut jobs, mut bytes) = (lock(&self.jobs), 0_usize);
+                let mut jobs = lock(&self.jobs);
+                let mut bytes = 0_usize;
                 let fitting = jobs.iter().take_while(|job| {
                     let before = bytes;
                     bytes = bytes.saturating_add(job.bytes());

@@ -126,7 +126,8 @@ impl<'a> Configuring<'a> {
     async fn send_each<'c>(&mut self, changes: &'c [Change]) -> Result<Vec<(&'c Change, Denied)>, Denied> {
         let mut open = Vec::from_iter(changes);
         loop {
-            let (mut refused, count) = (Vec::new(), open.len());
+            let mut refused = Vec::new();
+            let count = open.len();
             for change in open {
                 let mut refusal = self.send(std::slice::from_ref(change)).await?;
                 if refusal.is_some()
@@ -162,7 +163,8 @@ impl<'a> Configuring<'a> {
     /// Polls the configs until they show these changes, or the wait is over. A pause of the process does not count as
     /// waiting.
     async fn read_back(&mut self, changes: &[&Change]) -> Result<(), Denied> {
-        let (before, mut waited) = (self.real.clone(), Duration::ZERO);
+        let before = self.real.clone();
+        let mut waited = Duration::ZERO;
         while !changes.is_empty() {
             self.real = self
                 .claims

@@ -133,7 +133,8 @@ impl Copies {
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<BTreeMap<String, Described>, ClusterError>> {
         Box::pin(async move {
-            let (claims, mut all) = (&self.claims, BTreeMap::new());
+            let claims = &self.claims;
+            let mut all = BTreeMap::new();
             if topics.is_empty() || claims.store.revision() == 0 && !claims.has_state_topic().await? {
                 return Ok(all);
             }
@@ -150,7 +151,8 @@ impl Copies {
 
     fn described(&self, CopyState { claim, stage, .. }: &CopyState) -> Result<Described, ClusterError> {
         let store = &self.claims.store;
-        let (origin, verified) = (store.get::<Origin>(claim, None)?, store.get::<Verified>(claim, None)?);
+        let origin = store.get::<Origin>(claim, None)?;
+        let verified = store.get::<Verified>(claim, None)?;
         Ok(Described {
             source_topic_id: claim.source_topic_id,
             reversals: origin.as_ref().map_or(0, |origin| origin.reversals),

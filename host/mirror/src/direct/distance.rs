@@ -19,7 +19,8 @@ pub fn round_trip(cluster: &Cluster) -> BoxFuture<'_, Duration> {
     let measured = async {
         let connection = cluster.connect_to(cluster.brokers().await.ok()?.first()?.id).await.ok()?;
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let (begun, mut times) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut times = Vec::new();
         while times.len() < if begun.elapsed() < ENOUGH { REQUESTS_MAX } else { REQUESTS_MIN } {
             let sent = Instant::now();
             connection.call(&request).await.ok()?;

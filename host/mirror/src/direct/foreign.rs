@@ -59,7 +59,8 @@ pub(super) async fn after(
                     let last = format!("{partition} has changed while it was read: {stop:?}");
                     return Err(ClusterError::Unavailable { what: partition.to_string(), attempts: 1, last });
                 }
-                (from, scan) = (start, Scan::new(cluster, partition, start..end));
+                from = start;
+                scan = Scan::new(cluster, partition, start..end);
             }
         }
     }
@@ -109,8 +110,8 @@ mod tests {
     #[test]
     fn only_the_producer_of_the_copy_may_follow_a_checkpoint_and_never_twice() {
         let first = |start: i32, batches: &[(i64, i32)]| {
-            let (checkpoint, mut sequence) =
-                (Checkpoint { producer: 7, end: 10, ..Checkpoint::default() }, (0, start));
+            let checkpoint = Checkpoint { producer: 7, end: 10, ..Checkpoint::default() };
+            let mut sequence = (0, start);
             (10..).zip(batches).find_map(|(offset, (producer, number))| {
                 let batch =
                     BatchBuilder::new(offset).producer(*producer, 0, *number).record(NewRecord::new(0, 1));

@@ -344,7 +344,8 @@ async fn measure(
     coordinators.mark(&transactor, scratch).await?;
     let after = end(cluster, scratch).await?;
     // Other mirrors may measure at the same time.
-    let (mut scan, mut taken) = (Scan::new(cluster, scratch, before..after), after.saturating_sub(before));
+    let mut scan = Scan::new(cluster, scratch, before..after);
+    let mut taken = after.saturating_sub(before);
     while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(scratch, stop))? {
         taken = taken.saturating_sub((batch.header.producer_id != transactor.producer_id()).into());
     }

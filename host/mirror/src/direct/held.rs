@@ -241,7 +241,8 @@ impl ConfiguredCopy {
         end: i64,
         source: SourcePosition,
     ) -> Remote {
-        let (properties, is_compacted) = (Arc::clone(&self.properties), self.is_compacted);
+        let properties = Arc::clone(&self.properties);
+        let is_compacted = self.is_compacted;
         Remote {
             properties,
             is_compacted,

@@ -105,7 +105,8 @@ impl Promoter {
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<BTreeMap<String, Role>, ClusterError>> {
         Box::pin(async move {
-            let (claims, mut roles) = (&self.claims, BTreeMap::new());
+            let claims = &self.claims;
+            let mut roles = BTreeMap::new();
             let copies = claims.find(topics).await?;
             let mirrored = wanted_topics(&claims.cluster, STATE_TOPIC).await;
             for (name, claim) in &copies {
@@ -345,7 +346,8 @@ impl<'a> Run<'a> {
     /// Waits until the mirrors that were copying a backlog have their responses. The wait is limited, because a killed
     /// mirror never reports this.
     async fn wait_for_queues(&self) {
-        let (store, begun) = (&self.claims.store, Instant::now());
+        let store = &self.claims.store;
+        let begun = Instant::now();
         let may_queue = |open: &Open| {
             open.state.stage == Stage::Sealed
                 && store
@@ -448,7 +450,8 @@ impl<'a> Run<'a> {
     fn keep(&mut self, results: impl IntoIterator<Item = Result<(), NotPromoted>>) {
         let mut results = results.into_iter();
         for open in std::mem::take(&mut self.open) {
-            let (result, claim) = (results.next(), &open.state.claim);
+            let result = results.next();
+            let claim = &open.state.claim;
             let result = match (self.claims.store.stage(claim), result) {
                 (Ok(Stage::Promoted { ends, is_complete: true, .. }), _) => Ok(Promoted::Earlier { ends }),
                 (Ok(stage @ (Stage::Aborted | Stage::Vacant)), _) => {

@@ -68,8 +68,10 @@ fn adjust<'a>(
 ) -> BoxFuture<'a, Result<BTreeMap<String, String>, ClusterError>> {
     Box::pin(async move {
         let states = copies.iter().map(|copy| claims.store.state(&copy.topic)).collect::<Result<_, _>>()?;
-        let (cluster, permit) = (&claims.cluster.without_permit(), StatePermit(claims.store.clone(), states));
-        let (permitted, found) = (&cluster.with_permit(permit), cluster.acls().await?);
+        let cluster = &claims.cluster.without_permit();
+        let permit = StatePermit(claims.store.clone(), states);
+        let permitted = &cluster.with_permit(permit);
+        let found = cluster.acls().await?;
         change(cluster, false, &probe::abandoned(&found)).await?;
         adopt_fences(claims, copies, &found).await?;
         let mut all = guarded(claims, copies, &found)?;
@@ -78,7 +80,9 @@ fn adjust<'a>(
         let candidates: Vec<_> =
             all.iter().map(|one| one.candidates(unwritable.contains(one.topic))).collect();
         let own = probe::own(cluster, candidates.iter().flatten().cloned().collect()).await?;
-        let (mut additions, mut created, mut lifted) = (Vec::new(), Vec::new(), Vec::new());
+        let mut additions = Vec::new();
+        let mut created = Vec::new();
+        let mut lifted = Vec::new();
         for (one, candidates) in all.iter_mut().zip(candidates) {
             let (denied, addition) = one.extend(candidates, &own);
             created.extend(denied.iter().map(|principal| denial(one.topic, principal)));

@@ -196,7 +196,8 @@ impl CopyState {
     pub(crate) fn then(&self, stage: Stage) -> Self {
         let is_decision = stage == Stage::Aborted || stage.ends().is_some() && self.stage.ends().is_none();
         let decisions = self.decisions.saturating_add(is_decision.into());
-        let (step, claim) = (self.step.saturating_add(1), self.claim.clone());
+        let step = self.step.saturating_add(1);
+        let claim = self.claim.clone();
         Self { step, decisions, claim, stage, released_at: Vec::new() }
     }
 
@@ -345,7 +346,8 @@ mod tests {
 
     #[test]
     fn an_aborted_way_back_extends_the_common_ends_of_its_own_topics() {
-        let ([nil, old, new], promoted) = ([0, 1, 2].map(Uuid::from_u128), Some([5, 2].as_slice()));
+        let [nil, old, new] = [0, 1, 2].map(Uuid::from_u128);
+        let promoted = Some([5, 2].as_slice());
         let released = |topic_id, source_topic_id| CopyState {
             claim: Claim { topic_id, source_topic_id, ..Claim::owner("a".to_owned()) },
             released_at: vec![10, 0, 3],

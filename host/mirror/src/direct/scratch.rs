@@ -92,7 +92,8 @@ impl<'a> Scratch<'a> {
         template: &Template,
         work: impl Fn(Configuring<'a>) -> BoxFuture<'a, Result<T, Denied>>,
     ) -> ScratchResult<T> {
-        let (Self { claims, ignored, .. }, mut last) = (self, incomplete());
+        let Self { claims, ignored, .. } = self;
+        let mut last = incomplete();
         for attempt in 0..ATTEMPTS {
             let name = name_with(now_ms().saturating_add(if attempt == 0 { 0 } else { LIFE_MS }));
             let worked = async {
@@ -183,7 +184,8 @@ async fn delete_all(claims: &Claims, names: &[String]) -> Result<(), ClusterErro
 
 /// Deletes a topic. Returns false if it did not exist.
 pub(super) async fn delete(claims: &Claims, topic: &str) -> Result<bool, ClusterError> {
-    let (cluster, name) = (claims.cluster.without_permit(), TopicName(text(topic)));
+    let cluster = claims.cluster.without_permit();
+    let name = TopicName(text(topic));
     let node = cluster.brokers().await?.first().map_or(-1, |broker| broker.id);
     let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
     let request = match cluster.version_of(node, ApiKey::DeleteTopics).await? {

@@ -59,8 +59,8 @@ impl Copies {
                 return Ok(());
             }
             let cluster = &self.claims.cluster;
-            let (batcher, coordinators) =
-                (Batcher::new(cluster.clone(), 1), Coordinators::new(cluster.clone()));
+            let batcher = Batcher::new(cluster.clone(), 1);
+            let coordinators = Coordinators::new(cluster.clone());
             let clients = Clients { cluster, batcher: &batcher, coordinators: &coordinators };
             let method = gap_method::probe(clients, true).await.map_err(|error| error.cause())?;
             let method = method.map_err(|refusal| refusal.to_string())?;
@@ -78,7 +78,8 @@ async fn skip(
     partition: &Partition,
     end: i64,
 ) -> Result<(), String> {
-    let (mut progressed, mut has_failed) = (Instant::now(), false);
+    let mut progressed = Instant::now();
+    let mut has_failed = false;
     loop {
         let round = async {
             let present =
@@ -90,7 +91,10 @@ async fn skip(
         };
         match round.await {
             Ok(true) => return Ok(()),
-            Ok(false) => (progressed, has_failed) = (Instant::now(), false),
+            Ok(false) => {
+                progressed = Instant::now();
+                has_failed = false;
+            }
             Err(error) if progressed.elapsed() > PATIENCE => return Err(format!("{partition}: {error}")),
             Err(_) => {
                 has_failed = true;
@@ -108,7 +112,8 @@ async fn fill(
     offsets: u64,
     has_failed: bool,
 ) -> Result<(), String> {
-    let (cause, count) = (|error: ClusterError| error.cause(), method.next_round(offsets));
+    let cause = |error: ClusterError| error.cause();
+    let count = method.next_round(offsets);
     let leader = batcher.lead(partition, has_failed).await.map_err(cause)?;
     let before = offset(cluster, partition, At::Latest).await.map_err(cause)?;
     if method == GapMethod::Markers {

@@ -45,7 +45,8 @@ impl Claims {
             let text = format!("the topic {STATE_TOPIC} needs two partitions and cleanup.policy=compact");
             return if is_usable { Ok(()) } else { Err(Denied::Unsupported(text)) };
         }
-        let (compact, replicas) = ((CLEANUP_POLICY, "compact"), self.brokers().await?.min(STATE_REPLICAS));
+        let compact = (CLEANUP_POLICY, "compact");
+        let replicas = self.brokers().await?.min(STATE_REPLICAS);
         let mut last = incomplete();
         for topic in [
             requests::topic(STATE_TOPIC, 2, Some(replicas), [compact, (SEGMENT_BYTES, STATE_SEGMENT_BYTES)]),

@@ -102,7 +102,8 @@ impl Store {
     pub(crate) fn sync(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
             let Some(turn) = self.0.turns.next().await else { return Ok(()) };
-            let (begun, from) = (Instant::now(), self.position());
+            let begun = Instant::now();
+            let from = self.position();
             match table::read(&self.0.cluster, &partition(), from).await {
                 // A broker that has just started may not know the topic.
                 Err(ClusterError::Unknown(_)) if from.offset == 0 => lock(&self.0.table).as_of = Some(begun),
@@ -138,7 +139,8 @@ impl Store {
         }
         read.changes.removed.iter().for_each(|key| _ = table.values.remove(key));
         table.append(read.changes.stored);
-        (table.position, table.as_of) = (read.position, table.as_of.max(Some(begun)));
+        table.position = read.position;
+        table.as_of = table.as_of.max(Some(begun));
     }
 
     /// Returns the source of a topic that a mirror was about to create.
@@ -173,7 +175,8 @@ impl Store {
 
     /// Returns the records of one kind of all partitions of a copy.
     pub(crate) fn all<R: Record>(&self, copy: &Claim) -> Result<BTreeMap<i32, R>, ClusterError> {
-        let (prefix, mut all) = (key::<R>(copy, None) + "/", BTreeMap::new());
+        let prefix = key::<R>(copy, None) + "/";
+        let mut all = BTreeMap::new();
         for key in self.keys(&prefix) {
             let index = key.strip_prefix(&prefix).and_then(|index| index.parse::<i32>().ok());
             all.extend(index.zip(self.value(&key)?));
@@ -239,7 +242,9 @@ impl Store {
     }
 
     async fn write_and_read(&self, entries: &[Entry]) -> Result<(), ClusterError> {
-        let (begun, cluster, of) = (Instant::now(), &self.0.cluster, partition());
+        let begun = Instant::now();
+        let cluster = &self.0.cluster;
+        let of = partition();
         let written = Box::pin(table::write_entries(cluster, &of, entries, BATCH_BYTES));
         let tail = table::Tail::behind(written, (cluster, &of), self.position()).await?;
         let turn = self.0.turns.exclude().await;

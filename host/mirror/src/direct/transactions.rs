@@ -71,8 +71,8 @@ impl Coordinators {
 
     /// Returns the id of a new idempotent producer.
     pub(crate) async fn new_producer(&self) -> Result<i64, ClusterError> {
-        let (what, request) =
-            ("InitProducerId", InitProducerIdRequest::default().with_transactional_id(None));
+        let what = "InitProducerId";
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
         let response = self.cluster.call_any(what, 0, &request, |response| response.error_code).await?;
         match response.error_code {
             0 => Ok(response.producer_id.0),
@@ -123,7 +123,8 @@ impl Coordinators {
                 connection.send(version, find).await.map(|response| (response.error_code, response.node_id.0))
             }
         });
-        let (id, node) = (TransactionalId(id), found.await?);
+        let id = TransactionalId(id);
+        let node = found.await?;
         let request = &InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))
             .with_transaction_timeout_ms(TIMEOUT_MS);
@@ -183,7 +184,8 @@ impl Coordinators {
         node: i32,
         ask: impl Fn(Arc<Connection>) -> A,
     ) -> Result<T, ClusterError> {
-        let (begun, what) = (Instant::now(), what.to_owned());
+        let begun = Instant::now();
+        let what = what.to_owned();
         loop {
             let slot = self.slot(node);
             let connection = self.connection(node, &slot).await?;

@@ -63,7 +63,8 @@ pub(super) fn section<'a>(
     mirrors: impl Iterator<Item = (&'a String, &'a Mirrored)>,
     place: Program,
 ) -> Section {
-    let (mut shown, mut problems) = (Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut problems = Vec::new();
     for (name, mirror) in mirrors {
         problems.extend(self::problems(name, mirror, place));
         // A structure of strings and numbers can always be converted.

@@ -133,7 +133,8 @@ impl Totals {
         let remaining = u64::try_from(one.remaining_bytes).ok().filter(|_| one.copied_bytes >= 0);
         let add = |sum: Option<u64>| Some(sum?.saturating_add(remaining?));
         if !one.state.is_stopped() {
-            (self.remaining_bytes, self.going_bytes) = (add(self.remaining_bytes), add(self.going_bytes));
+            self.remaining_bytes = add(self.remaining_bytes);
+            self.going_bytes = add(self.going_bytes);
         } else if remaining.is_some() {
             // For a partition that stopped before its sizes were known, the missing bytes remain unknown.
             self.remaining_bytes = add(self.remaining_bytes);
@@ -241,7 +242,8 @@ mod tests {
                 let [first, second] = [1_u32, 2].map(|step| {
                     let mut one =
                         PartitionStatus { remaining_bytes: 1_000, lag_ms: 60_000, ..status("a", 0, state) };
-                    (one.end, one.bytes) = ((100 * step).into(), (100 * step).into());
+                    one.end = (100 * step).into();
+                    one.bytes = (100 * step).into();
                     one.source_end = 1_000 + added * i64::from(step);
                     let mut totals = Totals::of([&one]);
                     meter.measure(&mut totals, zero + WINDOW * step);

@@ -67,7 +67,8 @@ impl Position {
 impl Trend {
     /// Takes note of a position. Returns `None` while the trend is unknown.
     pub(super) fn follow(&mut self, now: Instant, position: Position) -> Option<Verdict> {
-        let (all, age) = (&mut self.positions, |at: &Instant| now.saturating_duration_since(*at));
+        let all = &mut self.positions;
+        let age = |at: &Instant| now.saturating_duration_since(*at);
         all.retain(|(_, before)| before.partitions == position.partitions);
         while all.get(1).is_some_and(|(at, _)| age(at) >= LONG) {
             all.pop_front();
@@ -90,9 +91,11 @@ mod tests {
 
     /// Returns the verdict in each tenth of a second, in which 100 offsets are copied. The source's end is up to 1.2 seconds old.
     fn verdicts(added: impl Fn(u32) -> u32) -> Vec<Option<Verdict>> {
-        let (zero, mut trend) = (Instant::now(), Trend::default());
+        let zero = Instant::now();
+        let mut trend = Trend::default();
         Vec::from_iter((0..2_000).map(|tick| {
-            let (source_ends, ends) = (1_000_000 + i128::from(added(tick - tick % 13)), (100 * tick).into());
+            let source_ends = 1_000_000 + i128::from(added(tick - tick % 13));
+            let ends = (100 * tick).into();
             trend.follow(
                 zero + STEP * tick / 10,
                 Position { partitions: 1, source_ends, ends, bytes: tick.into() },

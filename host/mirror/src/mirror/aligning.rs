@@ -82,7 +82,8 @@ pub(super) async fn align(
     if source.epoch < 0 {
         return if source.end == 0 { Ok(None) } else { Err(PartitionError::Fatal(FatalError::no_epochs())) };
     }
-    let (copy, log_start) = (copy_state(task, found).await?, source.start);
+    let copy = copy_state(task, found).await?;
+    let log_start = source.start;
     tombstones.compared(lineage::check(task).await?);
     source.start = left_out::start(task, copy, source).await?;
     let logs = Logs { copy, source, log_start };
@@ -177,7 +178,8 @@ pub(super) async fn same(
 /// Returns true if the copy's last leader epoch, which has no data, begins at a larger offset at the source.
 /// The data before that offset could not be written.
 async fn begins_later(task: &Task, Logs { copy, source, .. }: Logs) -> Result<bool, PartitionError> {
-    let (cluster, epoch) = (&task.context.source, copy.last_epoch);
+    let cluster = &task.context.source;
+    let epoch = copy.last_epoch;
     let below = question(Side::Source, cluster.epoch_end(&task.partition, epoch.saturating_sub(1))).await?;
     if below.end <= copy.end.max(source.start) {
         return Ok(false);
@@ -220,7 +222,8 @@ async fn cut_without_data(
     logs: Logs,
     to: i64,
 ) -> Result<PartitionError, PartitionError> {
-    let (topic_sync, topic) = (task.context.topic_sync(), &task.topic);
+    let topic_sync = task.context.topic_sync();
+    let topic = &task.topic;
     // Other partitions may still need the permission, so only one at a time changes it.
     let _turn = task.topic.changing.lock().await;
     let restores = topic_sync.allow_rewind(topic).await?;

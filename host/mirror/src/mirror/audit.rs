@@ -70,7 +70,8 @@ impl Audit<'_> {
         let common = range.start.max(self.stable.start)..range.end.min(self.stable.end);
         let mut ours = Entries::new(Side::Target, self.copy, range, common.start);
         let mut theirs = Entries::new(Side::Source, self.source, common.clone(), common.start);
-        let (mut found, mut next) = (Audited::default(), theirs.record().await?);
+        let mut found = Audited::default();
+        let mut next = theirs.record().await?;
         loop {
             let entry = ours.next().await?;
             let (reached, is_taken) = match &entry {
@@ -191,8 +192,8 @@ impl Audit<'_> {
         if theirs.kept.is_none() {
             let whole =
                 assemble(&batch.header, &batch.payload).map_err(|error| unreadable(error.to_string()))?;
-            let (remote, mut kept) =
-                (Remote { end: batch.header.base_offset, ..remote.clone() }, BTreeSet::new());
+            let remote = Remote { end: batch.header.base_offset, ..remote.clone() };
+            let mut kept = BTreeSet::new();
             for judged in committed::batches(&admission.judge(&remote, whole.into()).await?, &[]) {
                 for record in judged.records().map_err(unreadable)? {
                     kept.insert(record.map_err(unreadable)?.offset);

@@ -202,7 +202,8 @@ impl<'a> Copying<'a> {
             return if self.may_skip() { self.gap(source).await } else { Ok(()) };
         }
         if self.history.begins_at(self.end) {
-            let (from, entries) = (self.end, self.history.take(self.end));
+            let from = self.end;
+            let entries = self.history.take(self.end);
             let nothing = Write { from, batches: Default::default(), entries, end_to: None, source };
             return self.queue(nothing, InFlightWrite::to(from)).await;
         }
@@ -240,7 +241,8 @@ impl<'a> Copying<'a> {
             return Ok(());
         }
         let entries = self.history.take(source.end);
-        let (from, batches) = (self.end, Default::default());
+        let from = self.end;
+        let batches = Default::default();
         let write = Write { from, batches, entries, end_to: Some(source.end), source };
         self.queue(write, InFlightWrite::to(source.end)).await?;
         self.empty = false;
@@ -344,7 +346,8 @@ impl<'a> Copying<'a> {
             Stop::NewEpoch { .. } => return self.new_epoch().await,
             Stop::Interrupted => return self.compare().await,
             _ if stop.is_old_format() => {
-                let (from, end) = (self.place().offset, self.source.map_or(0, |source| source.end));
+                let from = self.place().offset;
+                let end = self.source.map_or(0, |source| source.end);
                 // The copy deletes everything below the start that it is sent.
                 let is_empty = self.empty || self.reported.is_some_and(|source| source.start >= self.end);
                 left_out::met(task, from..end.max(from.saturating_add(1)), is_empty).await
@@ -390,7 +393,8 @@ impl<'a> Copying<'a> {
         let compared = Instant::now();
         self.retries.tombstones.compared(lineage::check(task).await?);
         learn(task, &mut self.history, self.end).await?;
-        let (end, epoch) = (self.end, self.history.known());
+        let end = self.end;
+        let epoch = self.history.known();
         let copy =
             aligning::copy_state(task, TargetState { end, shown_epoch: epoch, last_epoch: epoch }).await?;
         aligning::check_empty(task, copy).await?;
@@ -455,7 +459,8 @@ fn heartbeat_due(begun: Instant, reported: Instant) -> Instant {
 
 /// Returns the end of the source's current leader epoch, according to the source.
 async fn current_epoch_end(task: &Task) -> Result<i64, PartitionError> {
-    let (source, partition) = (&task.context.source, &task.partition);
+    let source = &task.context.source;
+    let partition = &task.partition;
     let leader = question(Side::Source, source.partition(partition, false)).await?;
     Ok(question(Side::Source, source.epoch_end(partition, leader.leader_epoch.max(0))).await?.end)
 }

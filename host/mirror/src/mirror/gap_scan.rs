@@ -96,7 +96,8 @@ impl GapScan {
         self.records_end = offset.saturating_add(1);
         if gap > std::mem::take(&mut self.hidden) {
             self.cleaned = Part { end: self.records_end, gaps: self.gaps };
-            (self.before_last, self.bytes_since) = (before, 0);
+            self.before_last = before;
+            self.bytes_since = 0;
         }
     }
 
@@ -168,7 +169,8 @@ impl FatalError {
         direct: &DirectTarget,
     ) -> Result<GapMethod, Self> {
         let gap_method = gap_method.map_err(|reasons| Self::unfillable(what, &reasons, EXCLUDE))?;
-        let (cost, limit) = (gap_method.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
+        let cost = gap_method.cost(gaps, direct.batcher.round_trip());
+        let limit = direct.config.markers_max;
         if gaps.largest <= limit {
             return Ok(gap_method);
         }

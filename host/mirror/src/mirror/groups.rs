@@ -83,7 +83,8 @@ impl OffsetSync {
             let mut pause = if self.context.config.once { INTERVAL } else { FIRST_PAUSE };
             while !self.groups.patterns.is_empty() {
                 let is_awaited = timeout(pause, self.context.commits.requested()).await.is_ok();
-                let (begun, mut listing) = (Instant::now(), Listing::of(&self.groups.target).await);
+                let begun = Instant::now();
+                let mut listing = Listing::of(&self.groups.target).await;
                 self.source = self.groups.read(&listing).await;
                 if begun.elapsed() > LISTING_AGE_MAX {
                     listing = Listing::of(&self.groups.target).await;
@@ -134,7 +135,8 @@ impl OffsetSync {
         let target = self.groups.target.clone();
         // The commits reuse this check, and report its failure.
         let (at_target, _) = tokio::join!(biased; self.groups.read_target(listing, &self.source), timeout(REACHED_MAX, OptionFuture::from(is_awaited.then(|| target.check_permit(ApiKey::OffsetCommit)))));
-        let (mut copies, begun) = (Copies::of_board(registry), Instant::now());
+        let mut copies = Copies::of_board(registry);
+        let begun = Instant::now();
         while is_awaited && copies.are_behind(&self.source.groups) && begun.elapsed() < REACHED_MAX {
             sleep(REACHED_PAUSE).await;
             copies = Copies::of_board(registry);
@@ -174,7 +176,8 @@ pub(super) async fn plan(
     config: &MirrorConfig,
     copies: &Copies,
 ) -> (Vec<Item>, Vec<GroupStatus>, Vec<String>) {
-    let (mut groups, mut patience) = (Groups::new(config), Patience::default());
+    let mut groups = Groups::new(config);
+    let mut patience = Patience::default();
     if groups.patterns.is_empty() {
         return Default::default();
     }

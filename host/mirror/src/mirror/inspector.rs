@@ -37,7 +37,8 @@ impl Inspector {
         let claims = admin.direct().map(|direct| direct.claims.clone());
         let (copies, lacking) =
             tokio::join!(admin.settings(&names), lacking(config, (Both { source, target }, claims), &names));
-        let (copies, defaults) = (copies?, admin.defaults(names.first().copied()).await?);
+        let copies = copies?;
+        let defaults = admin.defaults(names.first().copied()).await?;
         for ((topic, configs), copy) in sources.iter().zip(copies.into_values()) {
             let copy = copy?;
             let cluster = admin.defaults_of(&copy, defaults.as_ref());

@@ -47,7 +47,8 @@ enum Evidence {
 /// # Errors
 /// A halt, which also ends the other partitions of the topic.
 pub(super) async fn check(task: &Task) -> Result<bool, PartitionError> {
-    let (sides, topic) = ((&task.context.source, &task.context.topic_sync()), &*task.topic);
+    let sides = (&task.context.source, &task.context.topic_sync());
+    let topic = &*task.topic;
     if !topic.lacks_id() {
         return Ok(false);
     }
@@ -158,7 +159,8 @@ async fn witness(task: &Task) -> Result<Option<i32>, PartitionError> {
 }
 
 async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidence, PartitionError> {
-    let (source, target) = (sides.0, sides.1.target);
+    let source = sides.0;
+    let target = sides.1.target;
     let [partition, copy] = partitions(topic, index);
     let ours = bounds(Side::Target, target, &copy).await?;
     if ours.is_empty() {
@@ -196,8 +198,8 @@ async fn direct_evidence(
     index: i32,
     is_present: bool,
 ) -> Result<Evidence, PartitionError> {
-    let (Claims { cluster: target, store, .. }, [partition, copy]) =
-        (&direct.claims, partitions(topic, index));
+    let Claims { cluster: target, store, .. } = &direct.claims;
+    let [partition, copy] = partitions(topic, index);
     let claim = store.state(&topic.copy).map_err(of_target)?.claim.clone();
     let checkpoint = store.get::<Checkpoint>(&claim, Some(index)).map_err(of_target)?;
     let Some(last) = checkpoint.and_then(|checkpoint| checkpoint.last_record) else {

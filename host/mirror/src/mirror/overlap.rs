@@ -56,7 +56,8 @@ impl Candidate<'_> {
     }
 
     async fn compare_once(&self) -> Result<Overlap, PartitionError> {
-        let (Both { source, target }, copy) = (self.clusters, self.rename.target(&self.partition));
+        let Both { source, target } = self.clusters;
+        let copy = self.rename.target(&self.partition);
         let ours = stable(Side::Target, target, &copy).await?;
         let theirs = stable(Side::Source, source, &self.partition).await?;
         if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
@@ -143,7 +144,8 @@ impl Candidate<'_> {
         copy: &Partition,
         Both { source: theirs, target: ours }: Both<&Range<i64>>,
     ) -> Result<bool, PartitionError> {
-        let (Both { source, target }, last) = (self.clusters, ours.end.saturating_sub(1));
+        let Both { source, target } = self.clusters;
+        let last = ours.end.saturating_sub(1);
         if !ours.contains(&last) || !theirs.contains(&last) {
             return Ok(false);
         }

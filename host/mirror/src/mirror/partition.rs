@@ -63,8 +63,9 @@ impl Task {
     }
 
     async fn copy(&self, mut retries: RetryState) -> Result<(), End> {
-        let (mut backoff, mut has_missed_copy, mut carry_over) =
-            (BACKOFF, false, SessionCarryOver::default());
+        let mut backoff = BACKOFF;
+        let mut has_missed_copy = false;
+        let mut carry_over = SessionCarryOver::default();
         loop {
             let begun = Instant::now();
             let attempt = self.attempt_checked(&mut retries, &mut carry_over, &mut has_missed_copy);

@@ -217,7 +217,8 @@ impl FatalError {
             )
         };
         let Difference { what, batches, .. } = difference;
-        let (source, copy) = (describe(batches.source.as_deref()), describe(batches.target.as_deref()));
+        let source = describe(batches.source.as_deref());
+        let copy = describe(batches.target.as_deref());
         let reason = format!(
             "the source does not contain the copied data: {what}; batch of the source: {source}; batch of \
              the copy (target): {copy}"

@@ -67,7 +67,8 @@ pub fn dry_run(config: &MirrorConfig) -> Planning<'_, (Plan, Inventory)> {
 pub fn preview(config: &MirrorConfig, will_join: bool) -> Planning<'_, Preview> {
     Box::pin(async move {
         // Such a cluster treats the configs of a direct copy like those of an exact one after its promotion.
-        let (mut config, mut comparing) = (config.clone(), DirectConfig::default());
+        let mut config = config.clone();
+        let mut comparing = DirectConfig::default();
         comparing.probes = false;
         if will_join {
             config.target_config.set_direct(comparing);
@@ -81,12 +82,14 @@ async fn compare(
     config: &MirrorConfig,
     exact: Option<Cluster>,
 ) -> Result<(Preview, Option<MirrorError>), MirrorError> {
-    let ((source, target), selection) = (config.clusters(), config.selection());
-    let (is_exact, source) =
-        (exact.is_some() || config.target_config.direct().is_none(), exact.unwrap_or(source));
+    let (source, target) = config.clusters();
+    let selection = config.selection();
+    let is_exact = exact.is_some() || config.target_config.direct().is_none();
+    let source = exact.unwrap_or(source);
     check_clusters(&source, &target).await?;
     let clusters = Both { source: &source, target: &target };
-    let (admin, registry) = (Target::new(config, clusters), StatusRegistry::new().0);
+    let admin = Target::new(config, clusters);
+    let registry = StatusRegistry::new().0;
     let at_source = crate::direct::Copies::new(&config.source);
     let Discovered { wanted, paused, mut items, warnings, .. } =
         discover(config, &selection, clusters, &admin, &at_source, |_| false).await?;
@@ -96,10 +99,8 @@ async fn compare(
     }
     let mut notes = described(items.iter().filter(|item| item.state != State::Paused));
     let names: Vec<&str> = wanted.iter().map(|topic| topic.name.as_str()).collect();
-    let (refused, mut sources) = (
-        config.rename.refused(names.iter().copied()),
-        configs::read(&source, &names).await.map_err(MirrorError::Source)?,
-    );
+    let refused = config.rename.refused(names.iter().copied());
+    let mut sources = configs::read(&source, &names).await.map_err(MirrorError::Source)?;
     let first = names.first().map(|name| config.rename.target_name(name));
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
     config.log_returning_copies(cluster.as_ref());
@@ -135,9 +136,10 @@ async fn compare(
     let security = security::plan(config, clusters, &names).await;
     notes.extend(described(security.items.iter().filter(|item| is_unlisted(item))));
     items.extend([of_topics, of_groups, security.items].concat());
-    let (plan, inventory) =
-        (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
-    let (filling, additions) = (effort.sum(), security.additions);
+    let plan = Plan { topics, groups, security: security.changes, notes };
+    let inventory = Inventory::new(items);
+    let filling = effort.sum();
+    let additions = security.additions;
     dangers.extend(inventory.dangers());
     let preview = Preview { plan, inventory, filling, effort, additions, dangers, caveats, group_warnings };
     Ok((preview, security.error))

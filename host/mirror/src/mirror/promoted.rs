@@ -27,7 +27,8 @@ pub(super) struct LastSeen {
 /// Runs until this future is dropped or, with `once`, checks the source one time.
 pub(super) async fn watch(task: &Task) {
     let known = task.handle.status();
-    let (mut promoted_at, mut patience) = (None, Patience::default());
+    let mut promoted_at = None;
+    let mut patience = Patience::default();
     if known.source_end >= 0 && !task.handle.is_promoted() {
         task.handle.promoted(known.end, None);
     }
@@ -59,7 +60,8 @@ pub(super) async fn watch(task: &Task) {
 
 /// Compares the end of the source with that at the promotion.
 async fn check(task: &Task, known: LastSeen, promoted_at: &mut Option<i64>) -> Result<(), ClusterError> {
-    let (source, target) = (&task.context.source, &task.context.target);
+    let source = &task.context.source;
+    let target = &task.context.target;
     let start = offset(source, &task.partition, At::Earliest).await?;
     let end = offset(source, &task.partition, At::Latest).await?;
     let info = source.partition(&task.partition, false).await?;

@@ -19,7 +19,8 @@ impl Rounds {
 
     /// Waits for the end of a round that begins after this call.
     pub(super) async fn next(&self) {
-        let (now, mut completed) = (Instant::now(), self.completed.subscribe());
+        let now = Instant::now();
+        let mut completed = self.completed.subscribe();
         self.request();
         // The sender lives as long as `self`.
         let _ = completed.wait_for(|begun| *begun >= Some(now)).await;

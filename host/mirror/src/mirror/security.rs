@@ -106,8 +106,8 @@ pub(super) async fn first_round(
     only_check: bool,
 ) -> Planned {
     let claims = claims.or_else(|| config.target_config.direct().map(|_| Claims::new(&config.target)));
-    let (round, mut planned) =
-        (Round { claims, ..Round::new(config, clusters, only_check) }, Planned::default());
+    let round = Round { claims, ..Round::new(config, clusters, only_check) };
+    let mut planned = Planned::default();
     let mut own_quotas = BTreeMap::new();
     for kind in requested(config) {
         let mut findings = Findings::default();

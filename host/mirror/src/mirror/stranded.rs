@@ -77,7 +77,8 @@ pub type Receiver<'a> = &'a mut (dyn FnMut(StrandedRecord<'_>) -> Result<(), Str
 impl Finder {
     /// Creates the clients. It does not connect yet.
     pub fn new(former: &ClusterConfig, current: &ClusterConfig) -> Self {
-        let (former, current) = (Cluster::converting(former.clone()), Cluster::converting(current.clone()));
+        let former = Cluster::converting(former.clone());
+        let current = Cluster::converting(current.clone());
         Self { at_former: Copies::of(&Claims::of(former.clone())), former, current }
     }
 
@@ -94,8 +95,8 @@ impl Finder {
             let configs =
                 question(Side::Source, self.current.topic_configs(&current.name)).await.map_err(reason)?;
             let policy = configs.get("cleanup.policy").and_then(|policy| policy.value.as_deref());
-            let (is_compacted, rename) =
-                (policy.is_some_and(|policy| policy.contains("compact")), &Renames::default());
+            let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+            let rename = &Renames::default();
             let ends = self.at_former.common_ends((former, current.id), promoted_at);
             let ends = question(Side::Target, ends).await.map_err(reason)?;
             let compared = former.partitions.iter().enumerate().map(|(place, info)| {
@@ -126,7 +127,8 @@ impl Finder {
         let stranded = |from, to| Stranded { topic, partition: index, from, to, records: None };
         if !exists {
             let ours = stable(Side::Target, &self.former, &candidate.partition).await?;
-            let (stranded, has_offsets) = (vec![stranded(ours.start, ours.end)], !ours.is_empty());
+            let stranded = vec![stranded(ours.start, ours.end)];
+            let has_offsets = !ours.is_empty();
             return Ok(Compared { stranded, has_offsets, ..Compared::default() });
         }
         let found = candidate.compare().await?;

@@ -74,15 +74,16 @@ impl Supervisor {
                 vec![Item::new(kind, ALL, State::Unknown).because("they have not been checked yet")],
             );
         }
-        let (refresher, stop_groups) =
-            (TopicRefresher::new(Arc::clone(&context), stop.clone()), stop.child_token());
+        let refresher = TopicRefresher::new(Arc::clone(&context), stop.clone());
+        let stop_groups = stop.child_token();
         Self { context, stop, finish, refresher, groups: None, stop_groups, outage: None }
     }
 
     /// Runs until the mirror stops or, with `once`, until everything is copied or has failed.
     pub(super) async fn run(mut self) -> Result<(), MirrorError> {
         let monitors = monitor::start(&self.context);
-        let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
+        let context = Arc::clone(&self.context);
+        let stop = self.stop.clone();
         let ended = context.until(stop.cancelled(), pin!(self.work())).await.ok();
         if ended.is_none() && self.context.config.once {
             let cause = Item::new(Kind::Topic, ALL, State::Unknown)
@@ -127,7 +128,8 @@ impl Supervisor {
     /// the last check has succeeded.
     async fn look_until_done(&mut self) -> Result<bool, MirrorError> {
         let once = self.context.config.once;
-        let (mut backoff, mut failed) = (BACKOFF, 0_u32);
+        let mut backoff = BACKOFF;
+        let mut failed = 0_u32;
         loop {
             let begun = Instant::now();
             failed = if self.look().await? { 0 } else { failed.saturating_add(1) };
@@ -156,7 +158,8 @@ impl Supervisor {
 
     /// Checks the source once. Returns false after a failure that may pass.
     async fn look(&mut self) -> Result<bool, MirrorError> {
-        let (registry, since) = (&self.context.registry, self.outage.take().unwrap_or_else(Instant::now));
+        let registry = &self.context.registry;
+        let since = self.outage.take().unwrap_or_else(Instant::now);
         match self.refresher.look().await {
             Ok(()) => registry.works(Kind::Topic),
             Err(Failure::Final(error)) => return Err(error),
@@ -183,7 +186,8 @@ impl Supervisor {
     async fn wait(&mut self, pause: Option<Duration>) -> bool {
         let next = sleep(pause.unwrap_or_default());
         tokio::pin!(next);
-        let (mut reported, mut changes_due) = (Instant::now(), Instant::now() + CHANGES_INTERVAL);
+        let mut reported = Instant::now();
+        let mut changes_due = Instant::now() + CHANGES_INTERVAL;
         while pause.is_some() || self.refresher.topics.has_tasks() {
             tokio::select! {
                 () = self.refresher.topics.next_ended() => {}

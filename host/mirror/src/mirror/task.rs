@@ -80,7 +80,8 @@ impl Task {
         said: RetriableError,
         is_confirmed: bool,
     ) -> Result<PartitionError, ClusterError> {
-        let (source, topic) = (&self.context.source, &self.topic);
+        let source = &self.context.source;
+        let topic = &self.topic;
         let named = vec![topic.name.clone()];
         if is_confirmed {
             topic.mark_gone();

@@ -88,7 +88,8 @@ pub(super) fn compare(rules: Both<&Rules>, scope: &Scope<'_>) -> (Vec<Permission
             .moved()
             .any(|one| rules.source.answer(!acls.source.covering(one).is_empty(), &[]) > Answer::No);
     let with_moved = BTreeSet::from_iter(scope.moved().flat_map(Pattern::and_wider));
-    let (mut found, mut repair) = (BTreeMap::<_, Vec<_>>::new(), Repair::default());
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    let mut repair = Repair::default();
     for (pattern, audience) in scope.cases(rules, &acls) {
         let covering = Both { source: acls.source.covering(pattern), target: acls.target.covering(pattern) };
         let all = || covering.source.iter().chain(&covering.target);

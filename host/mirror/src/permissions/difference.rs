@@ -44,8 +44,8 @@ impl fmt::Display for PermissionDifference {
             "" => format!("all {resource}s without a narrower ACL, such as new ones"),
             _ => format!("the {resource}s that begin with {prefix} and have no narrower ACL"),
         });
-        let (verb, what) =
-            (if self.is_gained { "gains" } else { "loses" }, Vec::from_iter(named.into_iter().chain(others)));
+        let verb = if self.is_gained { "gains" } else { "loses" };
+        let what = Vec::from_iter(named.into_iter().chain(others));
         write!(out, "{who}{from} {verb} {} on {}", self.operations.join(", "), what.join(", and on "))?;
         self.condition.iter().try_for_each(|condition| write!(out, ", {condition}"))
     }

@@ -66,7 +66,8 @@ pub fn predict<'a>(
         let mut afterwards = now.clone();
         afterwards.lift_denials(target, &written).await?;
         afterwards.acls.extend(planned.iter().cloned());
-        let (present, future) = (&Index::new(&now.acls), &Index::new(&afterwards.acls));
+        let present = &Index::new(&now.acls);
+        let future = &Index::new(&afterwards.acls);
         let predicted = questions.iter().map(|one| {
             let before = present.covering(one.pattern());
             let is_protected = one.is_write() && before.iter().any(|acl| !afterwards.acls.contains(acl));

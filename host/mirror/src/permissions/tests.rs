@@ -38,7 +38,8 @@ fn a_permission_that_another_implies_is_no_difference() {
     let on_one = kafka(&[allow("User:a", CREATE, "orders")]);
     assert_eq!(lines(&compare(&on_cluster, on_one)), ["User:a loses Create on the cluster"]);
 
-    let [idempotence, write] = [allow("User:a", IDEMPOTENT_WRITE, CLUSTER), allow("User:a", WRITE, "orders")];
+    let idempotence = allow("User:a", IDEMPOTENT_WRITE, CLUSTER);
+    let write = allow("User:a", WRITE, "orders");
     let both = kafka(&[idempotence, write.clone()]);
     assert_eq!(lines(&compare(&both, kafka(&[write]))), [""; 0]);
     assert!(lines(&compare(&both, kafka(&[]))).concat().contains("loses IdempotentWrite"));
@@ -94,7 +95,8 @@ fn a_topic_without_acls_may_be_lost_if_both_clusters_hide_whether_they_are_open(
 
 #[test]
 fn the_reply_counts_unless_the_acls_will_change() {
-    let [yes, no] = [Some(true), Some(false)];
+    let yes = Some(true);
+    let no = Some(false);
     for (reply, now, afterwards, will_change, is_guess, expected) in [
         (yes, no, no, false, false, Prediction::Allowed),
         (yes, yes, no, true, false, Prediction::Unknown),

@@ -61,7 +61,8 @@ async fn read(
     range: Range,
 ) -> Result<(Digest, Count), ReadError> {
     let mut feed = Pair::alone(shared, partition).open(Side::Source, range, bounds.last_stable_offset);
-    let (mut digest, mut count) = (Digest::default(), Count::default());
+    let mut digest = Digest::default();
+    let mut count = Count::default();
     let mut noted = ProgressRecorder::new(shared, partition, range, range.from);
     loop {
         feed.load().await?;

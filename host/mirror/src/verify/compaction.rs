@@ -131,7 +131,8 @@ impl Compaction {
     pub(super) fn rewritten(&mut self, source: &Head, target: &Head) -> Result<(), Stop> {
         let max = self.rules.inflate_bytes_max;
         let unequal = || Stop::Differs(words::unequal(&source.batch, &target.batch, max));
-        let (s, t) = (&source.batch.header, &target.batch.header);
+        let s = &source.batch.header;
+        let t = &target.batch.header;
         if !self.rules.may_compact || kept(s) != kept(t) {
             return Err(unequal());
         }
@@ -144,10 +145,12 @@ impl Compaction {
                 Unreadable::Malformed(_) => unequal(),
             })
         };
-        let (left, right) = (inflated(source)?, inflated(target)?);
+        let left = inflated(source)?;
+        let right = inflated(target)?;
         let is_mixed =
             self.rules.rewriting == Rewriting::Accepted && source_seems_compacted((s, &left), (t, &right));
-        let (mut lacks, mut is_redacted) = (Both { source: false, target: false }, false);
+        let mut lacks = Both { source: false, target: false };
+        let mut is_redacted = false;
         for pair in pairs(&left, &right) {
             match pair {
                 Pair::Both(s, t) => match differing(&s, &t).as_slice() {

@@ -40,7 +40,8 @@ pub(crate) fn certain_difference(source: &Bytes, target: &Bytes, may_rewrite: bo
         keys_max: usize::MAX,
         inflate_bytes_max: verbatim_compression::DEFAULT_LIMIT_BYTES,
     };
-    let (mut sources, mut targets) = (heads(source).peekable(), heads(target).peekable());
+    let mut sources = heads(source).peekable();
+    let mut targets = heads(target).peekable();
     while let (Some(source), Some(target)) = (sources.peek(), targets.peek()) {
         let base = |head: &Head| head.batch.header.base_offset;
         let order = base(source).cmp(&base(target));
@@ -251,7 +252,8 @@ pub(super) fn with_headers(stop: Stop, source: Option<&Head>, target: Option<&He
     match stop {
         Stop::Differs(difference) => {
             let batch = |head: Option<&Head>| head.map(|head| head.batch.clone());
-            let (source, target) = (batch(source), batch(target));
+            let source = batch(source);
+            let target = batch(target);
             Stop::Differs(words::beside(difference, source.as_ref(), target.as_ref()))
         }
         undecided @ Stop::Undecided(_) => undecided,

@@ -115,7 +115,8 @@ fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettin
 
 /// Compares a topic that no mirror maintains. Its operator decides about its configs, so differences are only reported.
 fn of_topic(source: Topic<'_>, target: Topic<'_>) -> Vec<Item> {
-    let (theirs, ours) = (configs::effective(source.configs), configs::effective(target.configs));
+    let theirs = configs::effective(source.configs);
+    let ours = configs::effective(target.configs);
     let values = theirs
         .iter()
         .filter_map(|(name, one)| Some((name.as_str(), one.value.clone()?, ours.get(name)?.value.clone()?)));

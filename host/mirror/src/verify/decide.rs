@@ -69,7 +69,8 @@ pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> Partiti
 
 /// Describes what a side lacks.
 pub(super) fn compacted_text(Compacted { side, records, batches }: Compacted) -> String {
-    let (records, batches) = (counted(records, "record", "records"), counted(batches, "batch", "batches"));
+    let records = counted(records, "record", "records");
+    let batches = counted(batches, "batch", "batches");
     format!("compaction removed {records} from the {side}, and {batches} completely")
 }
 

@@ -64,7 +64,8 @@ impl ByRecords {
     /// Returns the current facts about a partition of the target.
     pub(super) async fn recorded(&self, partition: &Partition) -> Result<Recorded, ClusterError> {
         let Some(claim) = self.copies.get(&partition.topic) else { return Ok(Recorded::default()) };
-        let (store, index) = (&self.claims.store, Some(partition.index));
+        let store = &self.claims.store;
+        let index = Some(partition.index);
         store.sync().await?;
         let checkpoint: Checkpoint = store.get(claim, index)?.unwrap_or_default();
         let fillers_end = checkpoint.fillers_end(claim);
@@ -122,7 +123,8 @@ impl Recorded {
 impl FilledStart {
     /// Adds the effects of these fillers to a report.
     pub(super) async fn examine<L: Logs>(self, logs: &L, mut report: PartitionReport) -> PartitionReport {
-        let (start, end) = (report.bounds.target.map_or(i64::MAX, |bounds| bounds.start), self.end);
+        let start = report.bounds.target.map_or(i64::MAX, |bounds| bounds.start);
+        let end = self.end;
         report.notes.extend(self.is_young.then(|| format!(
             "release 0.3.0 gave the fillers below offset {end} the time of the copy: until their segment is deleted, searches by time \
              can skip records, and retention keeps records longer; if the topic is not promoted, copy it again"

@@ -76,7 +76,8 @@ pub(super) struct Compared {
 /// Requests all facts from both sides and compares them. `times` are the timestamps for offset requests.
 pub(super) async fn compare<L: Logs>(logs: &L, scope: &Scope, times: &[i64]) -> Compared {
     let mut found = ask(logs, scope, times).await;
-    let (mut rounds, mut confirmed) = (1, 1);
+    let mut rounds = 1;
+    let mut confirmed = 1;
     while found.is_to_be_confirmed() {
         if confirmed == CONFIRMED {
             let doubt = found.doubts.drain(..).next();
@@ -89,7 +90,8 @@ pub(super) async fn compare<L: Logs>(logs: &L, scope: &Scope, times: &[i64]) -> 
         tokio::time::sleep(PAUSE).await;
         let again = ask(logs, scope, times).await;
         let is_same = (&again.differences, &again.doubts) == (&found.differences, &found.doubts);
-        (rounds, confirmed) = (rounds + 1, if is_same { confirmed + 1 } else { 1 });
+        rounds = rounds + 1;
+        confirmed = if is_same { confirmed + 1 } else { 1 };
         found = again;
     }
     found
@@ -213,7 +215,8 @@ impl Compared {
 /// that offset on.
 fn stable_offsets(scope: &Scope) -> Option<Difference> {
     let stable = |side| scope.bounds.of(side).last_stable_offset.max(scope.range.from);
-    let (s, t) = (stable(Side::Source), stable(Side::Target));
+    let s = stable(Side::Source);
+    let t = stable(Side::Target);
     let what = format!("last stable offsets differ: source {s}, target {t}");
     (s != t).then(|| Difference::new(s.min(t), what))
 }

@@ -60,7 +60,8 @@ impl Log {
                 let _ = sender.send(Err(error)).await;
             }
         });
-        let (transactions, stable) = (Transactions::default(), self.stable);
+        let transactions = Transactions::default();
+        let stable = self.stable;
         LogFeed { pieces, batches: VecDeque::new(), head: None, transactions, stable }
     }
 
@@ -158,7 +159,8 @@ impl Transactions {
             self.within.insert(one.producer_id, Some(one.first));
         }
         self.upto = last.checked_add(1);
-        let (attributes, producer_id) = (header.attributes, header.producer_id);
+        let attributes = header.attributes;
+        let producer_id = header.producer_id;
         if !attributes.is_transactional() || attributes.is_control() {
             return false;
         }

@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn commits_are_equal_in_offset_epoch_and_metadata_or_named() {
-        let (one, other) = (commit(5, 1), commit(5, 2));
+        let one = commit(5, 1);
+        let other = commit(5, 2);
         assert_eq!(judge(Some(&one), Some(&one)).0, Verdict::Identical);
         assert_eq!(judge(Some(&one), Some(&other)).0, Verdict::Diverged);
         assert_eq!(judge(Some(&one), Some(&commit(4, 1))).0, Verdict::Behind);

@@ -63,8 +63,9 @@ impl Incremental {
             let by_records = self.learn(from.keys()).await?;
             let known = self.statuses(&target, from.keys().collect()).await;
             let work = from.into_iter().zip(known).map(|((partition, from), known)| {
-                let (shared, target, by_records) =
-                    (Arc::clone(&self.verifier.shared), target.clone(), by_records.clone());
+                let shared = Arc::clone(&self.verifier.shared);
+                let target = target.clone();
+                let by_records = by_records.clone();
                 let permits = self.permits.get(&partition.topic).cloned().unwrap_or_default();
                 let promoted_at = self.promoted.get(&partition).copied();
                 (partition.clone(), async move {

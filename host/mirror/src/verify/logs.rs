@@ -107,11 +107,13 @@ impl LogStatus {
             return HashMap::new();
         }
         let leaders = Leaders::of(cluster, partitions).await;
-        let (starts, ends, stable) =
-            (leaders.starts().await, leaders.ends(false).await, leaders.ends(true).await);
+        let starts = leaders.starts().await;
+        let ends = leaders.ends(false).await;
+        let stable = leaders.ends(true).await;
         let ends = if Mutant::FalseTransaction.is_active() { leaders.ends(false).await } else { ends };
         let all = leaders.partitions().filter_map(|&(of, PartitionInfo { topic_id, leader_epoch, .. })| {
-            let (start, end) = (*starts.get(of)?, *ends.get(of)?);
+            let start = *starts.get(of)?;
+            let end = *ends.get(of)?;
             let bounds = Bounds { start, end, last_stable_offset: end.min(*stable.get(of)?) };
             Some((of.clone(), Self { topic_id, leader_epoch, bounds }))
         });

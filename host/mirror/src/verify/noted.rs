@@ -44,7 +44,8 @@ impl<'a> ProgressRecorder<'a> {
         let offsets = u64::try_from(at.saturating_sub(self.at)).unwrap_or(0);
         self.shared.progress.offsets.fetch_add(offsets, Ordering::Relaxed);
         self.shared.progress.bytes.fetch_add(bytes.saturating_sub(self.bytes), Ordering::Relaxed);
-        (self.at, self.bytes) = (at, bytes);
+        self.at = at;
+        self.bytes = bytes;
         let due = self.shared.store.is_kept() && self.last.elapsed() >= NOTED_EVERY;
         if due {
             self.last = Instant::now();

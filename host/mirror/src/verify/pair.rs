@@ -85,7 +85,8 @@ impl<'a> Pair<'a> {
             let lacking = from..target.start.min(source.end);
             let end = old_formats::end(self.clusters.source, &self.partition.source, lacking).await;
             if let Some(end) = end.ok().filter(|end| *end > from) {
-                let (reason, old) = (&report.reason, old_formats::describe(from..end));
+                let reason = &report.reason;
+                let old = old_formats::describe(from..end);
                 report.reason =
                     format!("{reason}; {old} and cannot be copied; --from-offset {end} verifies the rest");
             }

@@ -55,7 +55,8 @@ impl Job {
 /// In a compacted topic, the cleaner may run at any time without notice, so the same difference must be found
 /// twice.
 pub(super) async fn compare<L: Logs>(shared: &Shared, logs: &L, mut job: Job) -> PartitionReport {
-    let (mut attempts, mut before) = (1, None);
+    let mut attempts = 1;
+    let mut before = None;
     loop {
         let report = once(shared, logs, &job).await;
         if report.verdict != Verdict::Diverged {
@@ -65,7 +66,9 @@ pub(super) async fn compare<L: Logs>(shared: &Shared, logs: &L, mut job: Job) ->
         let doubt = match changed(logs, &job, &shared.options, is_new).await {
             Ok((_, None)) => return with_origin(report, &job),
             Ok((now, Some(_))) if attempts < ATTEMPTS_MAX => {
-                (job.stood, job.saved, attempts) = (now, None, attempts + 1);
+                job.stood = now;
+                job.saved = None;
+                attempts = attempts + 1;
                 continue;
             }
             Ok((_, Some(why))) => format!("{why} each time it was compared"),
@@ -94,7 +97,8 @@ async fn changed<L: Logs>(
     let source = LogStatus::of(logs, Side::Source).await.map_err(|error| (Side::Source, error))?;
     let now = Both { source, target };
     let of_side = |side: Side| {
-        let (before, now) = (job.stood.of(side), now.of(side));
+        let before = job.stood.of(side);
+        let now = now.of(side);
         match () {
             () if before.topic_id != now.topic_id => Some(format!("the {side}'s topic was re-created")),
             () if before.leader_epoch != now.leader_epoch => Some(format!("the {side}'s leader changed")),
@@ -164,7 +168,9 @@ async fn within<L: Logs>(
 ) -> (PartitionReport, Option<i64>) {
     let bounds = job.bounds();
     report.notes.clone_from(&span.notes);
-    let (times, redaction, range) = (Vec::new(), Redaction::default(), span.range);
+    let times = Vec::new();
+    let redaction = Redaction::default();
+    let range = span.range;
     let mut work = Work { shared, job, logs, range, report, times, aborted: None, redaction, filler: None };
     let turn = logs.turn().await;
     let walked = match shared.options.sample {
@@ -319,7 +325,8 @@ impl<'a, L: Logs> Work<'a, L> {
     /// Compares some windows of the range. Skips windows whose data was deleted meanwhile.
     async fn sample(&mut self, sample: Sample) -> Walked {
         let chosen = windows(sample, &self.job.partition, self.range);
-        let (mut compared, mut deleted) = (Vec::new(), None);
+        let mut compared = Vec::new();
+        let mut deleted = None;
         let mut walked = Walked::Equal;
         for mut window in chosen {
             let mut comparison = Comparison::new(self.rules(window));
@@ -384,7 +391,8 @@ impl<'a, L: Logs> Work<'a, L> {
                     ));
                     comparison.restart(start);
                     *aborted = Aborted::default();
-                    (range.from, at) = (start, start);
+                    range.from = start;
+                    at = start;
                 }
                 walked => return walked,
             }
@@ -398,7 +406,8 @@ impl<'a, L: Logs> Work<'a, L> {
 
     fn finish(&mut self, comparison: &Comparison, walked: &Walked) {
         for side in [Side::Source, Side::Target] {
-            let (all, more) = (self.report.count.of_mut(side), comparison.count.of(side));
+            let all = self.report.count.of_mut(side);
+            let more = comparison.count.of(side);
             all.batches = all.batches.saturating_add(more.batches);
             all.records = all.records.saturating_add(more.records);
             all.bytes = all.bytes.saturating_add(more.bytes);

@@ -59,7 +59,8 @@ pub(super) async fn both_topics(
 ) -> Result<(Both<TopicsByName>, Selected), VerifyError> {
     let (source, there) =
         tokio::join!(all(Side::Source, clusters.source), all(Side::Target, clusters.target));
-    let (mut source, mut there) = (source?, there?);
+    let mut source = source?;
+    let mut there = there?;
     let keeps_name = |topic: &&TopicInfo| {
         !source.contains_key(&topic.name) && options.rename.target_name(&topic.name) == topic.name
     };
@@ -97,12 +98,14 @@ pub(super) async fn plan(
     let common = topics.source.keys().filter(|name| topics.target.contains_key(*name));
     let mut permitted = Permits::of_topics(shared, target, common.cloned().collect(), by_records).await;
     for name in names {
-        let (source, target_topic) = (topics.source.get(name), topics.target.get(name));
+        let source = topics.source.get(name);
+        let target_topic = topics.target.get(name);
         let permits = permitted.remove(name).unwrap_or_default();
         let indexes = |topic: Option<&TopicInfo>| -> BTreeSet<i32> {
             topic.into_iter().flat_map(|topic| &topic.partitions).map(|one| one.index).collect()
         };
-        let (of_source, of_target) = (indexes(source), indexes(target_topic));
+        let of_source = indexes(source);
+        let of_target = indexes(target_topic);
         for index in of_source.union(&of_target) {
             let lacks = match (of_source.contains(index), of_target.contains(index)) {
                 (true, true) => {
@@ -217,8 +220,8 @@ impl Permits {
 
 /// Returns the names of the modules that may have rewritten the records of a copy. The default module never does.
 fn rewriters(target: &HeldConfigs) -> String {
-    let (module, list) =
-        (value(target, MODULE).unwrap_or("unknown"), value(target, RULES).unwrap_or_default());
+    let module = value(target, MODULE).unwrap_or("unknown");
+    let list = value(target, RULES).unwrap_or_default();
     let is_named =
         value(target, MODULE).is_some_and(|module| module != DEFAULT_MODULE) || rules(list).next().is_none();
     is_named.then_some(module).into_iter().chain(rules(list)).collect::<Vec<_>>().join(", ")
@@ -239,7 +242,9 @@ async fn ask_bounds(
     let room = Arc::new(Semaphore::new(CALLERS_MAX));
     let mut asking = JoinSet::new();
     for (index, partition) in partitions.enumerate() {
-        let (shared, target, room) = (Arc::clone(shared), target.clone(), Arc::clone(&room));
+        let shared = Arc::clone(shared);
+        let target = target.clone();
+        let room = Arc::clone(&room);
         asking.spawn(async move {
             // The semaphore is never closed.
             let _room = room.acquire_owned().await;

@@ -83,15 +83,16 @@ impl Inflated {
         if header.next_offset().is_none_or(|next| next <= end) {
             return std::mem::replace(self, Self::none());
         }
-        let (mut records, mut record_count, mut length) =
-            (Records::new(&self.plain, header.record_count), 0, 0);
+        let mut records = Records::new(&self.plain, header.record_count);
+        let mut record_count = 0;
+        let mut length = 0;
         while records
             .next()
             .and_then(Result::ok)
             .is_some_and(|record| Placed::new(header, record).offset < end)
         {
-            (record_count, length) =
-                (record_count + 1, self.plain.len().saturating_sub(records.rest().len()));
+            record_count = record_count + 1;
+            length = self.plain.len().saturating_sub(records.rest().len());
         }
         header.record_count = header.record_count.saturating_sub(record_count);
         Self { plain: self.plain.split_to(length), header: Some(Header { record_count, ..*header }) }
@@ -128,7 +129,8 @@ impl Pair<'_> {
 
 /// Iterates over the records of two batches in the order of their offsets.
 pub(super) fn pairs<'a>(left: &'a Inflated, right: &'a Inflated) -> impl Iterator<Item = Pair<'a>> {
-    let (mut left, mut right) = (left.records().peekable(), right.records().peekable());
+    let mut left = left.records().peekable();
+    let mut right = right.records().peekable();
     std::iter::from_fn(move || next_pair(&mut left, &mut right))
 }
 
@@ -136,8 +138,8 @@ fn next_pair<'a>(
     left: &mut Peekable<impl Iterator<Item = Placed<'a>>>,
     right: &mut Peekable<impl Iterator<Item = Placed<'a>>>,
 ) -> Option<Pair<'a>> {
-    let (at_left, at_right) =
-        (left.peek().map(|placed| placed.offset), right.peek().map(|placed| placed.offset));
+    let at_left = left.peek().map(|placed| placed.offset);
+    let at_right = right.peek().map(|placed| placed.offset);
     match (at_left, at_right) {
         (Some(l), Some(r)) if l == r => left.next().zip(right.next()).map(|(l, r)| Pair::Both(l, r)),
         (Some(l), r) if r.is_none_or(|r| l < r) => left.next().map(Pair::Left),
@@ -147,7 +149,8 @@ fn next_pair<'a>(
 
 /// Returns the fields in which two records at the same offset differ.
 pub(super) fn differing(source: &Placed<'_>, target: &Placed<'_>) -> Vec<&'static str> {
-    let (s, t) = (&source.record, &target.record);
+    let s = &source.record;
+    let t = &target.record;
     let fields = [
         ("attributes", s.attributes != t.attributes),
         ("timestamp", source.timestamp != target.timestamp),

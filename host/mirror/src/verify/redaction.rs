@@ -83,11 +83,13 @@ pub(super) fn not_accepted(first: Difference) -> Difference {
 /// # Errors
 /// The first difference that no module can cause, or records that exceed the size limit.
 pub(super) fn redacted(source: &Batch, target: &Batch, inflate_bytes_max: usize) -> Result<Redacted, Stop> {
-    let (s, t) = (&source.header, &target.header);
+    let s = &source.header;
+    let t = &target.header;
     let base = s.base_offset;
     header_kept(s, t).map_err(|what| differs(base, what))?;
     let inflated = |side, batch: &Batch| inflated(side, batch, inflate_bytes_max);
-    let (held, left) = (inflated(Side::Source, source)?, inflated(Side::Target, target)?);
+    let held = inflated(Side::Source, source)?;
+    let left = inflated(Side::Target, target)?;
     let mut redacted =
         Redacted { count: Redaction { batches: 1, ..Redaction::default() }, first: None, base };
     for pair in pairs(&held, &left) {
@@ -136,7 +138,8 @@ impl Redacted {
 
 /// Returns the field of a remaining record that differs although it must not.
 fn moved(source: &Placed<'_>, target: &Placed<'_>) -> Option<&'static str> {
-    let (s, t) = (&source.record, &target.record);
+    let s = &source.record;
+    let t = &target.record;
     let fields =
         [("timestamp", s.timestamp_delta != t.timestamp_delta), ("attributes", s.attributes != t.attributes)];
     fields.into_iter().find(|(_, differs)| *differs).map(|(name, _)| name)

@@ -32,7 +32,8 @@ impl Shared {
     where
         W: Future<Output = PartitionReport> + Send + 'static,
     {
-        let (mut tasks, mut reports) = (JoinSet::new(), Vec::new());
+        let mut tasks = JoinSet::new();
+        let mut reports = Vec::new();
         for (partition, work) in work {
             // Work that waits for its turn would take much memory.
             if tasks.len() >= limit

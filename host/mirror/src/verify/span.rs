@@ -30,8 +30,10 @@ impl Span {
         let low = |offset: i64| asked.0.map_or(offset, |from| offset.max(from));
         let high = |offset: i64| asked.1.map_or(offset, |to| offset.min(to));
         let Both { source: s, target: t } = bounds;
-        let (s_start, t_start) = (low(s.start), low(t.start));
-        let (s_end, t_end) = (high(s.end).max(s_start), high(t.end).max(t_start));
+        let s_start = low(s.start);
+        let t_start = low(t.start);
+        let s_end = high(s.end).max(s_start);
+        let t_end = high(t.end).max(t_start);
         let from = s_start.max(t_start);
         let mut span = Self {
             range: Range { from, to: s_end.min(t_end).max(from) },

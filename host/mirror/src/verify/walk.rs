@@ -139,7 +139,8 @@ async fn revived<L: Logs>(
         match feed.load().await {
             // A deletion below the range is no reason to compare it again.
             Err(ReadError::Moved(start)) if begun_at < start && start <= range.from => {
-                (begun_at, feed) = (start, open(start));
+                begun_at = start;
+                feed = open(start);
                 continue;
             }
             loaded => loaded.map_err(|error| (side, error))?,

@@ -46,7 +46,8 @@ pub(super) fn unequal(source: &Batch, target: &Batch, inflate_bytes_max: usize) 
 
 /// Describes a batch that one side lacks. `next` is the next batch of this side.
 pub(super) fn lacking(lacks: Side, batch: &Batch, next: Option<&Batch>) -> Difference {
-    let (first, last) = (batch.header.base_offset, batch.last());
+    let first = batch.header.base_offset;
+    let last = batch.last();
     let kind = if batch.header.attributes.is_control() { "marker" } else { "batch" };
     let next = next.map_or_else(
         || "has no later data".to_owned(),
@@ -75,7 +76,8 @@ pub(super) fn beside(mut reported: Difference, source: Option<&Batch>, target: O
 /// Returns the first offset at which records differ. Returns `None` if headers differ in fields that do not
 /// depend on the records, or if the records cannot be read.
 fn first_record(source: &Batch, target: &Batch, inflate_bytes_max: usize) -> Option<(i64, String)> {
-    let (s, t) = (&source.header, &target.header);
+    let s = &source.header;
+    let t = &target.header;
     let like_target = Header {
         batch_length: t.batch_length,
         crc: t.crc,
@@ -87,8 +89,8 @@ fn first_record(source: &Batch, target: &Batch, inflate_bytes_max: usize) -> Opt
     if like_target != *t {
         return None;
     }
-    let (source, target) =
-        (source.inflated(inflate_bytes_max).ok()?, target.inflated(inflate_bytes_max).ok()?);
+    let source = source.inflated(inflate_bytes_max).ok()?;
+    let target = target.inflated(inflate_bytes_max).ok()?;
     pairs(&source, &target).find_map(|pair| match pair {
         Pair::Both(s, t) => (!differing(&s, &t).is_empty()).then(|| (s.offset, unequal_record(&s, &t))),
         Pair::Left(s) => Some((s.offset, format!("the target lacks the record at offset {}", s.offset))),

@@ -205,7 +205,8 @@ fn without(pattern: &Pattern, scope: &Scope) -> Option<Entry> {
     if exclude.is_empty() && scope.topics.iter().any(|one| one.contains(&pattern.topics)) {
         return Some((pattern.key(), None));
     }
-    let (exempt, mut changed) = (Scope { topics, exclude }, pattern.clone());
+    let exempt = Scope { topics, exclude };
+    let mut changed = pattern.clone();
     if exempt.topics.is_empty() || pattern.exempt.contains(&exempt) {
         return None;
     }
@@ -236,8 +237,11 @@ mod tests {
     }
 
     fn pattern(module: &str, topics: &str, exclude: &str) -> Pattern {
-        let (module, topics, exclude) = (module.to_owned(), all(topics).remove(0), all(exclude));
-        let (exempt, keys) = Default::default();
+        let module = module.to_owned();
+        let topics = all(topics).remove(0);
+        let exclude = all(exclude);
+        let exempt = Default::default();
+        let keys = Default::default();
         Pattern { module, is_rule: false, topics, exclude, exempt, keys, rewrites: false, first: 1, last: 1 }
     }
 

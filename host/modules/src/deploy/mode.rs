@@ -115,7 +115,9 @@ impl ModeChange<'_> {
             )));
         }
         // Earlier releases do not know the key, so an enforced module has none.
-        let (name, key, watch) = (self.name.to_owned(), mode_key(described), self.watch);
+        let name = self.name.to_owned();
+        let key = mode_key(described);
+        let watch = self.watch;
         let set = move |keys: &mut Properties| {
             keys.remove(&key);
             keys.extend(watch.then(|| (key.clone(), WATCH.to_owned())));

@@ -39,7 +39,8 @@ impl<'a> Selection<'a> {
         deployment: &Deployment<'_>,
         topics: &'a dyn Topics,
     ) -> Result<Self, DeployError> {
-        let (description, names) = (&module.inspect().description, modules.described_names());
+        let description = &module.inspect().description;
+        let names = modules.described_names();
         let own = |properties: &Properties| module_keys::read(properties, &names, &description.name);
         let given = Given::new(&description.name, &deployment.keys, &deployment.masks, deployment.watch)
             .map_err(DeployError::Invalid)?;
@@ -72,7 +73,8 @@ impl<'a> Selection<'a> {
             Some(site) => Future::adding((name, module), (&deployment.future, &given), site, rewrites)?,
             None => Future::default(),
         };
-        let (selected, is_rule) = (name.to_owned(), module.is_rule());
+        let selected = name.to_owned();
+        let is_rule = module.is_rule();
         let mut selection = Self::of(
             (&deployment.topics, future),
             topics,
@@ -110,7 +112,8 @@ impl<'a> Selection<'a> {
                 if is_unused { "none of these topics selects the module" } else { "topics need this module" };
             return Err(DeployError::Invalid(format!("{reason}, name=`{name}`")));
         }
-        let (name, names) = (name.to_owned(), modules.described_names());
+        let name = name.to_owned();
+        let names = modules.described_names();
         Self::of(
             (from, future),
             topics,
@@ -256,7 +259,8 @@ impl<'a> Selection<'a> {
     fn alter(&self, validate_only: bool) -> Result<(), DeployError> {
         let Some(site) = self.site else { return Ok(()) };
         for (place, topic) in self.topics.keys().enumerate() {
-            let (changed, edit) = (if validate_only { 0 } else { place }, Arc::clone(&self.edit));
+            let changed = if validate_only { 0 } else { place };
+            let edit = Arc::clone(&self.edit);
             let altered = site.alter(topic, edit, validate_only);
             altered.map_err(|reason| DeployError::Topic { topic: topic.clone(), reason, changed })?;
         }

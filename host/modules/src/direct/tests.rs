@@ -23,7 +23,8 @@ fn properties(properties: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 fn remote(topic: &str, end: i64, with: &[(&str, &str)]) -> Remote {
     let mut remote = Remote::new(Partition { topic: topic.to_owned(), index: 0 }, Default::default());
-    (remote.end, remote.properties) = (end, Arc::new(properties(with)));
+    remote.end = end;
+    remote.properties = Arc::new(properties(with));
     remote
 }
 
@@ -88,7 +89,8 @@ async fn the_default_module_passes_any_log_on_without_a_copy() {
 #[tokio::test]
 async fn redact_changes_only_the_records_that_its_rules_name() {
     let admission = admission(Modules::without_folder(None).unwrap());
-    let (plain, secret) = (r#"{"id":1}"#, r#"{"card":"4111"}"#);
+    let plain = r#"{"id":1}"#;
+    let secret = r#"{"card":"4111"}"#;
     let batches = [
         batch(0, -1, Codec::Gzip, &[record(0, plain)]),
         batch(1, -1, Codec::Lz4, &[record(0, plain).header(b"internal", None), record(2, secret)]),
@@ -141,7 +143,8 @@ async fn wrong_properties_let_no_record_through() {
 async fn a_topic_waits_while_a_module_is_in_service_that_ignores_its_keys() {
     let data = tempfile::tempdir().unwrap();
     let admission = admission(Modules::bundled(data.path()).unwrap());
-    let (remote, modules) = (remote("t", 0, &REDACTED), &admission.0.modules);
+    let remote = remote("t", 0, &REDACTED);
+    let modules = &admission.0.modules;
     let batches = Bytes::from(batch(0, 0, Codec::None, &[record(0, r#"{"card":"4111"}"#)]));
     let masked = judged(&admission, &remote, &batches).await.unwrap();
     assert_ne!(masked, batches);

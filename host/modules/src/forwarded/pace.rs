@@ -24,7 +24,8 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (begun, result) = (Instant::now(), work());
+        let begun = Instant::now();
+        let result = work();
         self.was_quick.store(begun.elapsed() < QUICK, Relaxed);
         result
     }

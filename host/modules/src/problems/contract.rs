@@ -69,7 +69,9 @@ fn contract() -> anyhow::Result<Interfaces> {
 impl Interfaces {
     /// Returns the differences from this contract.
     fn beside(&self, contract: &Self) -> Vec<Problem> {
-        let (mut problems, mut foreign, mut versions) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut problems = Vec::new();
+        let mut foreign = Vec::new();
+        let mut versions = BTreeSet::new();
         for (key, item) in &self.world.imports {
             let name = self.types.name_world_key(key);
             match known(&name) {

@@ -16,11 +16,13 @@ struct Needs {
 
 pub(super) fn problems(component: &[u8], limits: Limits) -> Vec<Problem> {
     let Limits { memory_bytes, table_elements, .. } = limits;
-    let (memory_max, table_max) = (u64::try_from(memory_bytes), u64::try_from(table_elements));
+    let memory_max = u64::try_from(memory_bytes);
+    let table_max = u64::try_from(table_elements);
     let Needs { memory_bytes, table_elements } = needs(component);
     let mut problems = Vec::new();
     if memory_max.is_ok_and(|most| memory_bytes > most) {
-        let (found, most) = (memory_bytes.div_ceil(MIB), memory_max.unwrap_or_default() / MIB);
+        let found = memory_bytes.div_ceil(MIB);
+        let most = memory_max.unwrap_or_default() / MIB;
         let problem = format!("its initial memory is {found} MiB, expected at most {most} MiB");
         problems.push(Problem::new(
             problem,
@@ -39,7 +41,8 @@ pub(super) fn problems(component: &[u8], limits: Limits) -> Vec<Problem> {
 /// Returns the total initial memory of all core instances and the size of the largest table. Returns zeros for a
 /// component that contains other components: which of their modules are used is known only when it is started.
 fn needs(component: &[u8]) -> Needs {
-    let (mut modules, mut all) = (Vec::<Needs>::new(), Needs::default());
+    let mut modules = Vec::<Needs>::new();
+    let mut all = Needs::default();
     for payload in Parser::new(0).parse_all(component).map_while(Result::ok) {
         match payload {
             Payload::ComponentSection { .. } => return Needs::default(),

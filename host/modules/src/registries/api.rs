@@ -321,7 +321,8 @@ impl Api {
         if self.pause().is_some() {
             return Err(Failure::throttled());
         }
-        let (login, mut failure) = (self.login.current(), Failure::from(String::new()));
+        let login = self.login.current();
+        let mut failure = Failure::from(String::new());
         let urls = self.urls.iter().enumerate().cycle().skip(self.preferred.load(Relaxed));
         for (place, url) in urls.take(self.urls.len()) {
             let response = login.get(url, path).await.map_err(|text| Failure { text, kind: Kind::Silent });

@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn an_old_schema_is_due_once_and_serves_meanwhile() {
-        let (mut cache, later) = (Cache::default(), Instant::now() + 2 * FRESH);
+        let mut cache = Cache::default();
+        let later = Instant::now() + 2 * FRESH;
         insert(&mut cache, 1, 1, "t-value");
         assert_eq!(
             [Instant::now(), later, later].map(|now| cache.take_due(&(1, String::new()), now)),

@@ -110,7 +110,8 @@ impl Registry {
                 subject.is_some_and(|subject| lock(&self.histories).take_due(subject, now_ms())),
             ));
         }
-        let (mut cache, now) = (lock(&self.cache), Instant::now());
+        let mut cache = lock(&self.cache);
+        let now = Instant::now();
         *lock(&self.used_at) = now;
         let key = cache.key(question);
         Some((cache.answer(question)?, cache.take_due(&key, now)))
@@ -162,7 +163,8 @@ impl Registry {
             if self.answer(&question).is_some() {
                 return Ok(());
             }
-            let (registry, question) = (Arc::clone(&self), question.clone());
+            let registry = Arc::clone(&self);
+            let question = question.clone();
             let task = tokio::spawn(async move { registry.confirm(&question, turn.ok()).await });
             task.await.unwrap_or_else(|error| Err(error.to_string()))
         };
@@ -217,7 +219,8 @@ impl Registry {
         if question.wanted != Wanted::Schema {
             return self.ask_for_ids(question).await;
         }
-        let (id, former) = (question.id, lock(&self.cache).key(question));
+        let id = question.id;
+        let former = lock(&self.cache).key(question);
         let key = if is_last { (id, question.subject.clone().unwrap_or_default()) } else { former.clone() };
         // A cached schema is fetched too, because a registry that was reset gives its id to another one.
         let (found, is_yes) = self.noted(id, self.look_up(&key, question).await)?;
@@ -250,7 +253,8 @@ impl Registry {
     }
 
     async fn ask_for_ids(&self, question: &Question) -> Result<bool, String> {
-        let (asked_ms, subject) = (now_ms(), question.subject.as_deref().unwrap_or_default());
+        let asked_ms = now_ms();
+        let subject = question.subject.as_deref().unwrap_or_default();
         let ids = match question.wanted {
             Wanted::IdOfGuid(guid) => match self.noted(0, self.api.id_of_guid(guid).await)? {
                 Some(id) => vec![id],
@@ -299,7 +303,8 @@ impl Registry {
 
     /// Remembers and logs the beginning and the end of failures.
     fn noted<T>(&self, id: u32, result: Result<T, Failure>) -> Result<T, String> {
-        let (result, mut last) = (result.map_err(|failure| self.explained(failure)), lock(&self.failure));
+        let result = result.map_err(|failure| self.explained(failure));
+        let mut last = lock(&self.failure);
         match &result {
             Err(failure) => {
                 if last.replace((failure.clone(), Instant::now(), id)).is_none() {

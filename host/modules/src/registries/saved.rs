@@ -29,8 +29,8 @@ impl Saved {
         let written = content.map_or_else(
             || fs::remove_file(&file),
             |content| {
-                let (json, new) =
-                    (serde_json::to_vec(content)?, file.with_extension(std::process::id().to_string()));
+                let json = serde_json::to_vec(content)?;
+                let new = file.with_extension(std::process::id().to_string());
                 fs::create_dir_all(folder)?;
                 fs::write(&new, [Digest::of(&json).as_bytes(), json.as_slice()].concat())?;
                 fs::rename(&new, &file)

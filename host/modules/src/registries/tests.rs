@@ -59,7 +59,8 @@ impl Mock {
     }
 
     async fn ask_for(&self, wanted: Wanted, id: u32, subject: &str) -> Result<Answer, String> {
-        let (registry, subject) = (self.url.clone(), Some(subject.to_owned()));
+        let registry = self.url.clone();
+        let subject = Some(subject.to_owned());
         let question = Question { registry, id, subject, wanted, since_ms: now_ms(), ..Question::default() };
         // The request continues if the machine is too busy for one wait.
         loop {
@@ -82,7 +83,8 @@ async fn a_schema_that_is_too_large_is_no_outage() {
 
 #[tokio::test]
 async fn a_reference_that_a_lagging_server_lacks_is_asked_for_again() {
-    let (mock, references) = (Mock::start(), json!([{ "name": "a", "subject": "late", "version": 1 }]));
+    let mock = Mock::start();
+    let references = json!([{ "name": "a", "subject": "late", "version": 1 }]);
     mock.set(1, "s", (200, json!({ "schema": "a", "references": references })));
     assert!(mock.ask(1, "s").await.unwrap_err().contains("lacks a schema"));
     let path = "/subjects/late/versions/1?deleted=true".to_owned();
@@ -92,7 +94,8 @@ async fn a_reference_that_a_lagging_server_lacks_is_asked_for_again() {
 
 #[tokio::test]
 async fn the_failure_of_one_id_is_a_problem_until_that_id_is_answered() {
-    let (mock, schema) = (Mock::start(), || (200, json!({ "schema": "\"int\"" })));
+    let mock = Mock::start();
+    let schema = || (200, json!({ "schema": "\"int\"" }));
     mock.set(1, "s", (403, Value::Null));
     mock.set(2, "s", schema());
     assert!(mock.ask(1, "s").await.unwrap_err().contains("403"));
@@ -187,7 +190,8 @@ async fn guids_and_earlier_versions_have_ids() {
 
 #[tokio::test]
 async fn a_registry_that_throttles_is_left_alone_for_a_while() {
-    let (mock, begun) = (Mock::start(), std::time::Instant::now());
+    let mock = Mock::start();
+    let begun = std::time::Instant::now();
     mock.set(1, "s", (429, Value::Null));
     assert!(mock.ask(1, "s").await.unwrap_err().contains("429"));
     mock.set(1, "s", (200, json!({ "schema": "a" })));

@@ -47,8 +47,8 @@ impl RemoteLog {
     }
 
     fn whole(&mut self, batch: &Incoming) -> Result<Inflated, Unreadable> {
-        let (attributes, payload) =
-            (batch.facts.header.attributes, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+        let attributes = batch.facts.header.attributes;
+        let payload = batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..);
         if let Some((.., known)) = self.last.as_ref().filter(|last| last.0 == attributes && last.1 == payload)
         {
             return Ok(known.clone());

@@ -159,11 +159,13 @@ impl Rules {
         modules: &Modules,
         judge: &SlotJudge<impl Partition>,
     ) -> Result<(), String> {
-        let (name, stamp) = (judge.slot().name(), judge.judged_by());
+        let name = judge.slot().name();
+        let stamp = judge.judged_by();
         if self.is_supported_by(name, stamp) {
             return Ok(());
         }
-        let (described, is_rule) = (judge.describe(), modules.has_rule(name));
+        let described = judge.describe();
+        let is_rule = modules.has_rule(name);
         let module = format!("module {name} ({} {})", described.name, described.version);
         if (name == self.module) == is_rule || (!is_rule && self.rules.iter().any(|rule| rule == name)) {
             return Err(format!("{module} must be selected by {}", if is_rule { RULES } else { MODULE }));

@@ -11,8 +11,10 @@ fn open(disk: &SimDisk) -> Store {
 }
 
 fn entry(outcome: Outcome, sha256: &str) -> Entry {
-    let (described, reason) = ("strict 1.0.0".to_owned(), String::new());
-    let (sha256, evidence) = (sha256.to_owned(), Vec::new());
+    let described = "strict 1.0.0".to_owned();
+    let reason = String::new();
+    let sha256 = sha256.to_owned();
+    let evidence = Vec::new();
     Entry { at_ms: 7, generation: 3, outcome, sha256, described, reason, evidence }
 }
 

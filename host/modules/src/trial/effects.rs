@@ -74,7 +74,8 @@ impl Effects<'_> {
 
     /// Lets a rule compile the versions of the topic's subject. Returns its notes on the latest one, if there is any.
     fn try_versions(&self, judge: &mut dyn Judge<Memory>, lines: &mut Vec<String>) -> Option<Vec<String>> {
-        let (subject, keys) = (format!("{}-value", self.topic), Vec::from_iter(self.after.clone()));
+        let subject = format!("{}-value", self.topic);
+        let keys = Vec::from_iter(self.after.clone());
         if list(self.after, "schema-registry.value.subject.name.strategy")
             .any(|class| class.ends_with("RecordNameStrategy"))
         {

@@ -62,16 +62,19 @@ impl Aws {
 
     fn with(properties: &Properties, environment: Environment) -> Result<Self, PropertyError> {
         let option = |name| Ok::<_, PropertyError>(properties.login(name)?.map(|value| value.0));
-        let (profile, arn) = (option("awsProfileName")?, option("awsRoleArn")?);
+        let profile = option("awsProfileName")?;
+        let arn = option("awsRoleArn")?;
         check_options(properties, arn.is_some())?;
         if profile.is_some() && arn.is_some() {
             let expected = "left out together with awsProfileName: a profile can have role_arn and \
                 source_profile";
             return Err(wrong("awsRoleArn", expected));
         }
-        let (session, id) = (option("awsRoleSessionName")?, option("awsRoleExternalId")?);
+        let session = option("awsRoleSessionName")?;
+        let id = option("awsRoleExternalId")?;
         let role = arn.map(|arn| Role::new(&arn, session.as_deref(), id.as_deref()));
-        let (key, secret) = (option("awsRoleAccessKeyId")?, option("awsRoleSecretAccessKey")?);
+        let key = option("awsRoleAccessKeyId")?;
+        let secret = option("awsRoleSecretAccessKey")?;
         if key.is_some() != secret.is_some() {
             return Err(wrong("awsRoleAccessKeyId", "given together with awsRoleSecretAccessKey"));
         }

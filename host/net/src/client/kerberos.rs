@@ -122,8 +122,10 @@ impl Kerberos {
 
     /// Obtains a ticket for a broker, and returns the first message.
     pub(super) async fn begin(self: &Arc<Self>, host: &str) -> Result<(Exchange, Vec<u8>), Failure> {
-        let (turn, (sender, begun)) = (Arc::clone(&self.turn).lock_owned().await, oneshot::channel());
-        let (this, host) = (Arc::clone(self), host.to_owned());
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let (sender, begun) = oneshot::channel();
+        let this = Arc::clone(self);
+        let host = host.to_owned();
         // The library blocks. A thread of the runtime would delay the end of the program.
         let thread = std::thread::Builder::new().name("kerberos".to_owned());
         thread

@@ -196,7 +196,8 @@ impl Server {
         if let Some(scope) = scope.map_or_else(|| properties.login("scope"), |scope| Ok(Some(scope)))? {
             form.append_pair("scope", &scope.0);
         }
-        let (form, last) = (form.finish(), Mutex::new(None));
+        let form = form.finish();
+        let last = Mutex::new(None);
         Ok(Self { url, tls, credentials, form, last })
     }
 

@@ -18,7 +18,8 @@ pub(super) fn short(text: &str) -> String {
 impl Secret {
     /// Shortens the text of a server that has received this secret, or replaces it if it contains the secret.
     pub(super) fn removed_from(&self, text: &str) -> String {
-        let (secret, usual) = (self.0.trim(), text.replace('-', "+").replace('_', "/"));
+        let secret = self.0.trim();
+        let usual = text.replace('-', "+").replace('_', "/");
         let is_contained = !secret.is_empty()
             && (text.contains(secret) || (0..3).any(|before| usual.contains(&encoded(secret, before))));
         if is_contained { REPEATS_SECRET.to_owned() } else { short(text) }

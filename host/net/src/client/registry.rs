@@ -57,7 +57,8 @@ impl RegistryUrl {
             "https" => 443,
             _ => return None,
         };
-        let (scheme, host) = (uri.scheme_str()?, uri.host().filter(|host| !host.is_empty())?.to_lowercase());
+        let scheme = uri.scheme_str()?;
+        let host = uri.host().filter(|host| !host.is_empty())?.to_lowercase();
         let port = match uri.authority()?.as_str().get(host.len()..)? {
             "" => usual,
             _ => uri.port_u16()?,

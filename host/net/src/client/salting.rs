@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_password_is_salted_again_only_after_a_change() {
-        let (salting, mut count) = (Salting::default(), 0);
+        let salting = Salting::default();
+        let mut count = 0;
         let logins = [("a", 1, 1), ("a", 1, 1), ("b", 1, 1), ("b", 2, 1), ("b", 2, 2), ("b", 2, 2)];
         let results = logins.map(|(password, salt, iterations)| {
             let inputs = Inputs {

@@ -182,7 +182,8 @@ impl Sasl {
             return if said.is_empty() { Ok(lifetime) } else { Err(failed("it refuses the token")) };
         }
         let mut session = self.session(shown.clone()).map_err(|problem| failed(&problem))?;
-        let (mut said, mut lifetime): (Option<Bytes>, _) = (None, None);
+        let mut said: Option<Bytes> = None;
+        let mut lifetime = None;
         for turn in 0..STEPS_MAX {
             if let Some(said) = &said {
                 self.check(turn, said, &shown.secret).map_err(|problem| failed(&problem))?;
@@ -193,7 +194,8 @@ impl Sasl {
             let state = state.map_err(|_| failed("it does not prove that it knows the password"))?;
             if state.has_sent_message() {
                 let (response, session) = self.say(connection, &shown, message.into()).await?;
-                (said, lifetime) = (Some(response), session);
+                said = Some(response);
+                lifetime = session;
             }
             if state.is_finished() {
                 return Ok(lifetime);
@@ -348,8 +350,8 @@ impl Sasl {
                 "check that the credentials' policy allows kafka-cluster:Connect, and the region".to_owned()
             }
         };
-        let (mechanism, user) =
-            (self.mechanism, if user.is_empty() { String::new() } else { format!(" as `{user}`") });
+        let mechanism = self.mechanism;
+        let user = if user.is_empty() { String::new() } else { format!(" as `{user}`") };
         let sentence = |problem: &str| {
             format!("{address} does not authenticate this client{user} by {mechanism} ({problem})")
         };
@@ -359,8 +361,8 @@ impl Sasl {
 
 /// Refuses Java classes that would use other credentials than this client.
 fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
-    let (name, class) =
-        ("sasl.client.callback.handler.class", "software.amazon.msk.auth.iam.IAMClientCallbackHandler");
+    let name = "sasl.client.callback.handler.class";
+    let class = "software.amazon.msk.auth.iam.IAMClientCallbackHandler";
     match properties.text(&[name]) {
         None => Ok(()),
         Some(given) if given == class => Ok(()),
@@ -382,7 +384,8 @@ fn password(properties: &Properties) -> Result<PresentedCredentials, PropertyErr
             "left out, because delegation tokens are not supported: use the credentials of the token's owner";
         return Err(PropertyError::hidden(&format!("tokenauth in {JAAS}"), expected));
     }
-    let (user, secret) = (of("sasl.username", "username")?.0, of("sasl.password", "password")?);
+    let user = of("sasl.username", "username")?.0;
+    let secret = of("sasl.password", "password")?;
     Ok(PresentedCredentials { user, secret, ..PresentedCredentials::default() })
 }
 

@@ -42,7 +42,8 @@ impl Throttle {
         limit: Duration,
         response: impl Future<Output = T>,
     ) -> Result<T, ClientError> {
-        let (mut response, mut left) = (pin!(response), limit);
+        let mut response = pin!(response);
+        let mut left = limit;
         loop {
             if let Ok(response) = timeout(left, &mut response).await {
                 return Ok(response);
@@ -64,7 +65,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_throttle_time_delays_requests_and_time_limits() {
-        let (throttle, begun, limit) = (Throttle::default(), Instant::now(), Duration::from_secs(30));
+        let throttle = Throttle::default();
+        let begun = Instant::now();
+        let limit = Duration::from_secs(30);
         throttle.note(-1);
         assert!(throttle.within(limit, sleep(limit * 2)).await.is_err());
         throttle.note(45_000);

@@ -51,8 +51,10 @@ impl Tls {
     pub(super) fn of_brokers(properties: &Properties) -> Result<Self, PropertyError> {
         let trusted = stores::trusted(properties);
         let trusts_system = trusted.is_empty();
-        let (identity, checks) = (stores::identity(properties), Checks::new(properties)?);
-        let (revoked, protocols) = (stores::revoked(properties), Protocols::new(properties, Role::Client));
+        let identity = stores::identity(properties);
+        let checks = Checks::new(properties)?;
+        let revoked = stores::revoked(properties);
+        let protocols = Protocols::new(properties, Role::Client);
         Self::new(Stores { trusted, trusts_system, identity, revoked, checks, protocols })
     }
 

@@ -44,7 +44,8 @@ impl Module {
             }
         }
         let first = all.split(|token| *token == Token::End).next().unwrap_or_default();
-        let (mut options, mut rest) = (Vec::new(), first);
+        let mut options = Vec::new();
+        let mut rest = first;
         while let Some((_, next)) = rest.split_first() {
             rest = match option(rest) {
                 Some((name, value, after)) => {
@@ -126,7 +127,8 @@ fn next(chars: &mut Peekable<Chars<'_>>) -> Option<Token> {
 
 /// Parses a text without quotes. A reference in it may contain any character.
 fn word(chars: &mut Peekable<Chars<'_>>, first: char) -> String {
-    let (mut word, mut is_reference) = (String::from(first), false);
+    let mut word = String::from(first);
+    let mut is_reference = false;
     let ends = |char: char| char.is_whitespace() || "=;\"'".contains(char);
     while let Some(char) = chars.next_if(|char| is_reference || !ends(*char)) {
         word.push(char);

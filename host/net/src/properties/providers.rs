@@ -56,7 +56,8 @@ impl Providers {
 
     /// Replaces the references in the value of a property. All other text remains unchanged, as do references in a secret.
     pub(super) fn resolve(&self, name: &str, value: &str) -> Result<String, PropertyError> {
-        let (mut resolved, mut rest) = (String::new(), value);
+        let mut resolved = String::new();
+        let mut rest = value;
         while let Some((before, after)) = rest.split_once("${") {
             resolved.push_str(before);
             let known = self.by_alias.iter().find_map(|(alias, provider)| {

@@ -73,7 +73,8 @@ impl<C> Reloaded<C> {
                     if has_changed {
                         tracing::warn!(%error, "new certificates cannot be used, the previous ones remain in use");
                     }
-                    (loaded.stamps, loaded.failure) = (stamps, Some((Instant::now(), error)));
+                    loaded.stamps = stamps;
+                    loaded.failure = Some((Instant::now(), error));
                 }
             }
         }
@@ -303,7 +304,8 @@ fn stores(
     passwords: fn(&Properties) -> Passwords,
 ) -> Vec<Store> {
     let origin = (Arc::new(properties.clone()), passwords);
-    let (passwords, former) = (passwords(properties), passwords(&properties.former()));
+    let former = passwords(&properties.former());
+    let passwords = passwords(properties);
     let store = |property: &'static str, source| Store {
         property,
         shown: properties.shown(property),

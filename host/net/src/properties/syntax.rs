@@ -89,7 +89,8 @@ fn entries(text: &str, knows_librdkafka: bool) -> Result<Vec<Entry<'_>>, String>
     let lines = text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'));
     // Files that were concatenated have several byte order marks.
     let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS));
-    let (mut lines, mut entries) = ((1..).zip(lines).peekable(), Vec::new());
+    let mut lines = (1..).zip(lines).peekable();
+    let mut entries = Vec::new();
     while let Some((line, text)) = lines.next() {
         if is_ignored(text) {
             continue;
@@ -145,7 +146,8 @@ fn split(line: &str) -> (&str, &str) {
 
 /// Replaces Java's escape sequences. Returns `None` if one is malformed.
 fn unescape(text: &str) -> Option<String> {
-    let (mut units, mut chars) = (Vec::new(), text.chars());
+    let mut units = Vec::new();
+    let mut chars = text.chars();
     while let Some(mut char) = chars.next() {
         if char == '\\' {
             char = match chars.next() {
@@ -211,7 +213,8 @@ impl Entry<'_> {
     /// Returns the value as it was written, without white space at its end, like kcat. Earlier releases applied Java's rules to all
     /// properties, so these still apply to a value that was evidently written for them.
     fn of_librdkafka(&self) -> Result<(String, String), String> {
-        let (name, literal) = (&self.name, self.first.trim_end_matches(BLANKS));
+        let name = &self.name;
+        let literal = self.first.trim_end_matches(BLANKS);
         // PEM has no backslashes of its own.
         if self.escaped != self.first || name.ends_with(".pem") {
             return self.of_java();

@@ -9,7 +9,8 @@ fn properties(of: &[(&str, &str)]) -> Result<Properties, PropertyError> {
 #[test]
 fn references_to_secrets_are_resolved_and_never_shown() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, table) = (folder.path().join("secret"), folder.path().join("table"));
+    let file = folder.path().join("secret");
+    let table = folder.path().join("table");
     std::fs::write(&file, "of a file\n").unwrap();
     std::fs::write(&table, "# comment\npassword = of a table\n").unwrap();
     let value = format!("<${{file:{}}}, ${{file:{}:password}}>", file.display(), table.display());

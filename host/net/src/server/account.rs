@@ -102,7 +102,8 @@ impl Account {
     pub(super) fn move_to(&self, budget: &Arc<Budget>) {
         let mut holding = self.holding();
         holding.budget.give(holding.drawn);
-        (holding.budget, holding.drawn) = (Arc::clone(budget), 0);
+        holding.budget = Arc::clone(budget);
+        holding.drawn = 0;
     }
 
     /// Reserves `bytes` for a request that already holds `already`. If the connection holds other memory, its

@@ -100,7 +100,8 @@ impl Config {
         ];
         let waits =
             waits.map(|(field, wait)| (field, format!("{wait:?}"), !wait.is_zero(), "above 0".to_owned()));
-        let (request, own) = (self.request_bytes_max, self.in_flight_bytes_per_connection_max);
+        let request = self.request_bytes_max;
+        let own = self.in_flight_bytes_per_connection_max;
         let all = own.saturating_mul(2);
         let sizes = [
             (

@@ -86,7 +86,8 @@ pub(super) async fn serve<S: Handler>(
     ticket: Ticket,
     stopped: watch::Receiver<bool>,
 ) {
-    let (_open, peer) = (Open::new(&*shared.service), client.peer);
+    let _open = Open::new(&*shared.service);
+    let peer = client.peer;
     tracing::debug!(%peer, "connection opened");
     let config = &shared.config;
     let account = Account::new(Arc::clone(&shared.budget), config.in_flight_bytes_per_connection_max);
@@ -264,7 +265,8 @@ mod tests {
     async fn an_idle_connection_is_small_regardless_of_its_service() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
+        let budget = Arc::new(Budget::new(0));
+        let (_stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
         let ticket = shared.limiter.enter(None, 0).unwrap();
         let client = Client { peer: stream.local_addr().unwrap(), listener: 0, port: 0 };

@@ -33,7 +33,10 @@ impl Pace {
     pub(super) fn moved(&mut self, bytes: usize) {
         match self.left.checked_sub(bytes) {
             Some(left) if left > 0 => self.left = left,
-            _ => (self.left, self.due) = (self.step, after(self.stall)),
+            _ => {
+                self.left = self.step;
+                self.due = after(self.stall);
+            }
         }
     }
 
@@ -71,7 +74,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiting_for_room_is_not_the_peers_fault() {
         let mut pace = Pace::new(Duration::from_secs(30), 10);
-        let (first, since) = (pace.due(), Instant::now());
+        let first = pace.due();
+        let since = Instant::now();
         tokio::time::advance(Duration::from_secs(7)).await;
         pace.waited(since);
         assert_eq!(pace.due(), first + Duration::from_secs(7));

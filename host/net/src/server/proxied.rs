@@ -42,7 +42,8 @@ pub(super) async fn serve<S: Handler>(
     mut ticket: Ticket,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let (is_balancer, limit) = (shared.is_balancer(client.peer), shared.config.handshake_max);
+    let is_balancer = shared.is_balancer(client.peer);
+    let limit = shared.config.handshake_max;
     let read =
         async { if is_balancer { read_header(&mut stream).await } else { refuse_header(&stream).await } };
     let real = tokio::select! {
@@ -58,7 +59,8 @@ pub(super) async fn serve<S: Handler>(
             let Some(own) = shared.enter(real.unwrap_or(client.peer), real.is_some(), client.listener) else {
                 return;
             };
-            (client.peer, ticket) = (real.unwrap_or(client.peer), own);
+            client.peer = real.unwrap_or(client.peer);
+            ticket = own;
         }
         Ok(_) => {}
     }
@@ -67,9 +69,11 @@ pub(super) async fn serve<S: Handler>(
 
 /// Reads the header, and nothing after it.
 async fn read_header(stream: &mut TcpStream) -> Result<Option<SocketAddr>, Ended> {
-    let (mut header, mut piece) = (Vec::new(), [0; PEEK_BYTES]);
+    let mut header = Vec::new();
+    let mut piece = [0; PEEK_BYTES];
     loop {
-        let (taken, count) = (header.len(), stream.peek(&mut piece).await.map_err(Ended::Header)?);
+        let taken = header.len();
+        let count = stream.peek(&mut piece).await.map_err(Ended::Header)?;
         if count == 0 {
             return Err(Ended::Header(io::ErrorKind::UnexpectedEof.into()));
         }

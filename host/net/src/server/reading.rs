@@ -208,7 +208,8 @@ async fn admit<S: Service>(
     login: &mut Login,
     taken: Taken,
 ) -> Result<(Pending, Option<Ended>), Ended> {
-    let (shared, Client { peer, listener, .. }) = (link.shared, link.client);
+    let shared = link.shared;
+    let Client { peer, listener, .. } = link.client;
     let Taken { frame, mut held } = taken;
     let keys = |mechanism, user: &str| Ok(Vec::from_iter(shared.service.scram_keys(mechanism, user)));
     if login.expects_bare() {

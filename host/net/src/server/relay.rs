@@ -255,7 +255,8 @@ impl<'a, R: Relay> Requests<'a, R> {
     }
 
     async fn log_in(&mut self, mut frame: Frame<'a>) -> Result<Box<LoginStep>, Closed> {
-        let (request, relay) = (self.decode(&mut frame).await?, &self.link.shared.service.relay);
+        let request = self.decode(&mut frame).await?;
+        let relay = &self.link.shared.service.relay;
         Ok(LoginStep::of_request(&mut self.frames.login, request, &|mechanism, user| {
             relay.scram_keys(mechanism, user)
         })

@@ -24,7 +24,8 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Refusal> {
 }
 
 pub(super) fn check_period(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Refusal> {
-    let (period, now) = (certificate.validity(), now.as_secs().cast_signed());
+    let period = certificate.validity();
+    let now = now.as_secs().cast_signed();
     if now < period.not_before.timestamp() {
         let problem = format!("is not valid yet (from {})", period.not_before);
         return Err(Refusal::new(problem, "set this machine's clock"));
@@ -104,7 +105,8 @@ pub(super) fn is_version_1(certificate: &X509Certificate<'_>) -> bool {
 
 /// Returns true if `issuer` has the name of the certificate's issuer.
 pub(super) fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
-    let (wanted, name) = (certificate.issuer(), issuer.subject());
+    let wanted = certificate.issuer();
+    let name = issuer.subject();
     wanted.as_raw() == name.as_raw()
         || subject::distinguished_name(wanted) == subject::distinguished_name(name)
 }
@@ -124,8 +126,10 @@ pub(super) fn name_in_subject(certificate: &X509Certificate<'_>) -> Option<Strin
 
 /// Checks that a certificate is issued for a host.
 pub(super) fn check_host(certificate: &X509Certificate<'_>, host: &ServerName<'_>) -> Result<(), Refusal> {
-    let (common, wanted) = (name_in_subject(certificate), host.to_str());
-    let (mut names, mut addresses) = (Vec::from_iter(common.clone()), Vec::new());
+    let common = name_in_subject(certificate);
+    let wanted = host.to_str();
+    let mut names = Vec::from_iter(common.clone());
+    let mut addresses = Vec::new();
     for name in alternative_names(certificate) {
         match name {
             GeneralName::DNSName(name) => names.push((*name).to_owned()),

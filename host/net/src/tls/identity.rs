@@ -32,7 +32,8 @@ impl Identities {
         let loose: Vec<&CertificateDer<'_>> = loose.collect();
         let keys =
             stores.iter().zip(&held).flat_map(|(store, held)| held.keys.iter().map(move |key| (store, key)));
-        let (mut usable, mut errors) = (Vec::new(), Vec::new());
+        let mut usable = Vec::new();
+        let mut errors = Vec::new();
         for (store, key) in keys {
             match certified(store, key, &loose) {
                 Ok(one) => usable.push(Arc::new(one)),
@@ -104,7 +105,8 @@ fn certified(store: &Store, key: &Key, loose: &[&CertificateDer<'_>]) -> Result<
         (*signer.public_key()? == *one.public_key().raw).then_some((at, signer))
     });
     let Some((at, signer)) = found else { return Err(unusable(store, all.first())) };
-    let (mut chain, mut next) = (vec![all.remove(at)], 0);
+    let mut chain = vec![all.remove(at)];
+    let mut next = 0;
     while let Some(link) = chain.get(next).cloned() {
         for issuer in all.extract_if(.., |one| names_issuer(&link, one) && !names_issuer(&link, &link)) {
             if chain.iter().all(|known| known.as_raw() != issuer.as_raw()) {

@@ -41,8 +41,8 @@ impl From<Refusal> for Error {
 impl From<webpki::Error> for Refusal {
     fn from(error: webpki::Error) -> Self {
         use webpki::Error as Webpki;
-        let (issuer, list) =
-            ("issue the issuer's certificate again", "put a current list in ssl.crl.location");
+        let issuer = "issue the issuer's certificate again";
+        let list = "put a current list in ssl.crl.location";
         let (problem, remedy) = match error {
             Webpki::CertExpired { .. } | Webpki::InvalidCertValidity => {
                 ("has an issuer whose certificate has expired", "renew it, or set this machine's clock")

@@ -62,7 +62,8 @@ impl Trust {
         };
         for store in stores {
             let held = store.read()?;
-            let (mut trusted, mut others) = (held.certificates, held.unmarked);
+            let mut trusted = held.certificates;
+            let mut others = held.unmarked;
             // Java trusts the certificate of a key, but not its issuers.
             for mut chain in held.keys.into_iter().map(|key| key.chain.into_iter()) {
                 trusted.extend(chain.next());
@@ -263,7 +264,8 @@ impl Trust {
         if !is_of_algorithm && error != webpki::Error::UnknownIssuer {
             return error.into();
         }
-        let (mut link, all_trusted) = (own, self.trusted().collect::<Vec<_>>());
+        let mut link = own;
+        let all_trusted = self.trusted().collect::<Vec<_>>();
         for _ in 0..CHAIN_MAX {
             let trusted = all_trusted.iter().find(|trusted| names_issuer(link, trusted));
             let next = sent.iter().find(|next| names_issuer(link, next) && !names_issuer(link, link));
@@ -390,7 +392,8 @@ fn settings_allow(settings: &[u8], role: Role) -> pkcs8::der::Result<bool> {
         .iter()
         .filter(|list| [Tag::Sequence, REJECTED].contains(&list.tag()))
     {
-        let (mut usages, mut is_listed) = (SliceReader::new(list.value())?, false);
+        let mut usages = SliceReader::new(list.value())?;
+        let mut is_listed = false;
         while !usages.is_finished() {
             is_listed |= wanted.contains(&usages.decode::<ObjectIdentifier>()?.to_string().as_str());
         }

@@ -232,7 +232,8 @@ impl Lab {
     /// Compares both clients at Java's listener.
     pub(crate) fn clients(&mut self, server: &str, client: &str, host: &str, expected: Expected<'_>) {
         let port = self.java_listener(server);
-        let (java, own) = (self.java_client(client, host, &port), self.own_client(client, host, &port));
+        let java = self.java_client(client, host, &port);
+        let own = self.own_client(client, host, &port);
         self.compare(&format!("clients of {host} with `{client}` at `{server}`"), &java, &own, expected);
     }
 
@@ -247,10 +248,11 @@ impl Lab {
 
     /// Compares all sides for one key store: as that of a broker, and as that of a client.
     pub(crate) fn both_roles(&mut self, key: &str, trust: &str, expected: Expected<'_>) {
-        let (server, client) = (format!("key={key}"), format!("trust={trust}"));
+        let server = format!("key={key}");
+        let client = format!("trust={trust}");
         self.clients(&server, &client, "localhost", expected);
-        let (asking, asked) =
-            (format!("key=good.pem {client} ssl.client.auth=required"), format!("trust=ca.crt {server}"));
+        let asking = format!("key=good.pem {client} ssl.client.auth=required");
+        let asked = format!("trust=ca.crt {server}");
         self.listeners(&asking, &asked, expected);
         if matches!(expected, Expected::Accepted) {
             self.listeners(&server, &client, expected);

@@ -24,7 +24,8 @@ fn properties_restrict_connections_as_in_kafka() {
 }
 
 fn versions_and_suites(lab: &mut Lab) {
-    let (version, suite) = (Refused("ssl.enabled.protocols"), Refused("ssl.cipher.suites"));
+    let version = Refused("ssl.enabled.protocols");
+    let suite = Refused("ssl.cipher.suites");
     for (server, client, expected) in [
         (OLD, "ssl.enabled.protocols=TLSv1.2,TLSv1.1,TLSv1", Accepted),
         (OLD, NEW, version),
@@ -37,12 +38,14 @@ fn versions_and_suites(lab: &mut Lab) {
         (GCM, LARGE_GCM, suite),
         ("ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384", suite),
     ] {
-        let (server, client) = (format!("key=good.pem {server}"), format!("trust=ca.crt {client}"));
+        let server = format!("key=good.pem {server}");
+        let client = format!("trust=ca.crt {client}");
         lab.clients(&server, &client, "localhost", expected);
         lab.listeners(&server, &client, expected);
     }
     // An own list without a supported entry has no effect.
-    let (server, client) = (format!("key=good.pem {CBC}"), format!("trust=ca.crt {CBC}"));
+    let server = format!("key=good.pem {CBC}");
+    let client = format!("trust=ca.crt {CBC}");
     lab.listeners(&server, "trust=ca.crt", Accepted);
     lab.clients("key=good.pem", &client, "localhost", Accepted);
     lab.clients("key=good.pem", "trust=ca.crt ssl.enabled.protocols=TLSv1.1", "localhost", Tolerated);

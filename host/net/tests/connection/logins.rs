@@ -27,7 +27,8 @@ async fn listen() -> (TcpListener, Peer) {
 /// Starts a broker that refuses the first logins with these texts.
 async fn broker(refusals: &'static [&'static str]) -> Peer {
     let (listener, peer) = listen().await;
-    let (received, mut refusals) = (Arc::clone(&peer.1), refusals.iter());
+    let received = Arc::clone(&peer.1);
+    let mut refusals = refusals.iter();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             while let Ok(Some(asked)) = frame::read(&mut stream, 10_000).await {
@@ -57,7 +58,8 @@ async fn broker(refusals: &'static [&'static str]) -> Peer {
 /// Starts a server for tokens that answers its first requests with these statuses. With 0, it closes the connection.
 async fn issuer(statuses: &'static [u16]) -> Peer {
     let (listener, peer) = listen().await;
-    let (received, mut statuses) = (Arc::clone(&peer.1), statuses.iter());
+    let received = Arc::clone(&peer.1);
+    let mut statuses = statuses.iter();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut asked = String::new();
@@ -65,7 +67,8 @@ async fn issuer(statuses: &'static [u16]) -> Peer {
                 asked.push(char::from(stream.read_u8().await.unwrap()));
             }
             received.lock().unwrap().push(asked);
-            let (status, body) = (*statuses.next().unwrap_or(&200), r#"{"access_token":"a.b.c"}"#);
+            let status = *statuses.next().unwrap_or(&200);
+            let body = r#"{"access_token":"a.b.c"}"#;
             if status > 0 {
                 let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
                 stream.write_all(response.as_bytes()).await.unwrap();
@@ -104,7 +107,8 @@ async fn extensions_are_sent_in_the_notation_of_both_clients() {
 
 #[test]
 fn logins_that_cannot_work_are_named() {
-    let (file, server) = ((URL, "file:///token"), (URL, "http://127.0.0.1:1/token"));
+    let file = (URL, "file:///token");
+    let server = (URL, "http://127.0.0.1:1/token");
     let gssapi = ("sasl.mechanism", "GSSAPI");
     for (properties, expected) in [
         (
@@ -177,7 +181,8 @@ async fn only_outages_of_the_server_for_tokens_are_retried() {
 
 #[tokio::test]
 async fn a_refused_secret_is_tried_with_its_white_space_and_the_result_is_remembered() {
-    let (broker, issuer) = (broker(&[]).await, issuer(&[401]).await);
+    let broker = broker(&[]).await;
+    let issuer = issuer(&[401]).await;
     let security = security(&[
         (URL, &format!("http://{}/token", issuer.0)),
         ("sasl.oauthbearer.client.credentials.client.id", "a"),

@@ -146,7 +146,8 @@ async fn a_request_without_available_memory_is_refused_and_memory_is_released() 
             .with_isolation_level(isolation_level)
             .with_topics(vec![topic.clone(), topic])
     };
-    let (holder, mut other) = (connect(&running).await, connect(&running).await);
+    let holder = connect(&running).await;
+    let mut other = connect(&running).await;
     let held = holder.submit(6, &big(1)).await.unwrap();
     running.admitted(3).await;
     // The memory is reserved until the first request is answered.

@@ -147,7 +147,8 @@ async fn a_connection_at_its_limit_is_not_read_and_does_not_affect_others() {
         ..patient()
     };
     let running = start(config).await;
-    let (greedy, good) = (connect(&running).await, connect(&running).await);
+    let greedy = connect(&running).await;
+    let good = connect(&running).await;
     let mut responses = Vec::new();
     for _ in 0..30 {
         responses.push(greedy.submit(6, &large(1)).await.unwrap());
@@ -190,7 +191,8 @@ async fn incomplete_requests_leave_memory_for_a_complete_one() {
 #[tokio::test]
 async fn a_muted_connection_receives_answers_but_is_not_read() {
     let running = start(Config { mute_max: LONG, ..patient() }).await;
-    let (client, good) = (connect(&running).await, connect(&running).await);
+    let client = connect(&running).await;
+    let good = connect(&running).await;
     let slow = client.submit(6, &ListOffsetsRequest::default().with_isolation_level(1)).await.unwrap();
     let mute = InitProducerIdRequest::default().with_transaction_timeout_ms(500_000);
     let throttled = client.submit(4, &mute).await.unwrap();
@@ -238,7 +240,8 @@ async fn idle_connections_are_replaced_by_active_ones() {
 #[tokio::test]
 async fn an_address_has_its_own_limit() {
     let running = start(Config { connections_per_ip_max: 2, ..patient() }).await;
-    let (one, other) = (connect(&running).await, connect(&running).await);
+    let one = connect(&running).await;
+    let other = connect(&running).await;
     let third = Connection::connect(running.address, ClientConfig::default()).await;
     assert!(third.is_err());
     let socket = TcpSocket::new_v4().unwrap();
@@ -278,7 +281,8 @@ async fn a_request_that_decodes_to_more_than_a_connection_may_hold_is_refused() 
         ..patient()
     };
     let running = start(config).await;
-    let (mut client, good) = (connect(&running).await, connect(&running).await);
+    let mut client = connect(&running).await;
+    let good = connect(&running).await;
     let topics = vec![ListOffsetsTopic::default(); 5_000];
     assert!(client.send(6, &ListOffsetsRequest::default().with_topics(topics)).await.is_err());
     client.closed().await.unwrap();

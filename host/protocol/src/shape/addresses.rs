@@ -38,7 +38,8 @@ pub fn replace<H: AsRef<str>>(
     let number = |at: usize| {
         body.get(at..).and_then(|rest| rest.first_chunk().copied()).map_or(-1, i32::from_be_bytes)
     };
-    let (mut out, mut done) = (head.to_vec(), 0);
+    let mut out = head.to_vec();
+    let mut done = 0;
     for field in found.fields {
         let bytes = body.get(field.clone()).unwrap_or_default();
         let skipped =

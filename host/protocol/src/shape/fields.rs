@@ -178,7 +178,8 @@ impl Fields {
 
     /// Replaces strings that are not within a tagged field. `None` is null.
     pub fn change_texts(&mut self, name: &str, mut change: impl FnMut(&str) -> Option<String>) {
-        let (mut out, mut done) = (Vec::with_capacity(self.frame.len()), 0);
+        let mut out = Vec::with_capacity(self.frame.len());
+        let mut done = 0;
         for (name, place) in self.places(&[name]) {
             let old = self.value(name, place.clone());
             let new = change(old.text());

@@ -125,7 +125,8 @@ impl From<Fault> for ShapeError {
 
 impl<'a> Walker<'a> {
     fn new(message: Message, version: i16, body: &'a [u8]) -> Self {
-        let (flexible, total) = (version >= message.flexible_from, body.len());
+        let flexible = version >= message.flexible_from;
+        let total = body.len();
         Self {
             rest: body,
             total,

@@ -84,7 +84,8 @@ fn the_response_vectors_encode_and_decode_byte_for_byte() {
 #[test]
 fn malformed_tags_are_refused_by_name() {
     let one_entry = vectors()[1].clone();
-    let (entries, response) = (one_entry.len() - EPOCH_ENTRY_BYTES, vectors()[4].clone());
+    let entries = one_entry.len() - EPOCH_ENTRY_BYTES;
+    let response = vectors()[4].clone();
     let length = |found, expected| Err(TagError::Length { found, expected });
     assert_eq!(RequestTag::decode(&[]), length(0, 67));
     assert_eq!(RequestTag::decode(&one_entry[..66]), length(66, 67));
@@ -241,7 +242,8 @@ fn the_page_for_client_authors_shows_the_vectors_and_a_true_frame() {
 
 /// Returns the digits of an example in the page.
 fn drawn(what: &str) -> String {
-    let (begin, end) = (format!("begin {what}"), format!("end {what}"));
+    let begin = format!("begin {what}");
+    let end = format!("end {what}");
     PAGE.lines()
         .skip_while(|line| !line.contains(&begin))
         .skip(1)

@@ -51,7 +51,8 @@ pub(crate) async fn denied_topics(
 ) -> Result<BTreeSet<String>, ClusterError> {
     let mut all = BTreeSet::new();
     for topic in describe(user, topics.iter().map(String::as_str)).await? {
-        let (name, allowed) = (topic.name.unwrap_or_default(), topic.topic_authorized_operations);
+        let name = topic.name.unwrap_or_default();
+        let allowed = topic.topic_authorized_operations;
         let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.number();
         let denied = operations.iter().filter(|(_, number)| {
             is_hidden || topic.error_code == 0 && allowed > 0 && allowed & 1 << number == 0

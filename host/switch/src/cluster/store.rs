@@ -115,7 +115,10 @@ impl Store {
     pub(crate) fn sync_in(&self, pace: Pace) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
             let Some(turn) = self.turns.next().await else { return Ok(()) };
-            let (begun, from, of, mut is_lagging) = (Instant::now(), self.position(), partition(), false);
+            let begun = Instant::now();
+            let from = self.position();
+            let of = partition();
+            let mut is_lagging = false;
             let end = Box::pin(async {
                 let end = log_end::find(&self.reading, &of, from.offset).await?;
                 is_lagging = end.is_lagging;
@@ -151,7 +154,8 @@ impl Store {
             self.address()
         );
         content.apply(read);
-        (content.start, content.as_of) = (content.start.max(start), content.as_of.max(Some(begun)));
+        content.start = content.start.max(start);
+        content.as_of = content.as_of.max(Some(begun));
         content.is_lagging = is_lagging;
         Ok(())
     }
@@ -176,10 +180,12 @@ impl Store {
             if entries.is_empty() {
                 return Ok(());
             }
-            let (begun, of) = (Instant::now(), partition());
+            let begun = Instant::now();
+            let of = partition();
             let tail =
                 Tail::behind(Box::pin(self.append(entries)), (&self.writing, &of), self.position()).await;
-            let (tail, turn) = (tail.map_err(|error| self.explained(&error))?, self.turns.exclude().await);
+            let tail = tail.map_err(|error| self.explained(&error))?;
+            let turn = self.turns.exclude().await;
             if let Some(tail) = tail.after(self.position()).filter(|_| !self.content().is_lagging) {
                 return self.read_to(tail, begun, false).await;
             }
@@ -289,7 +295,8 @@ impl Store {
     }
 
     fn explained(&self, error: &ClusterError) -> anyhow::Error {
-        let (address, cause) = (self.address(), error.cause());
+        let address = self.address();
+        let cause = error.cause();
         match error {
             ClusterError::Unknown(_) => anyhow!("the topic {GATEWAYS_TOPIC} is missing at {address}"),
             _ if error.is_unauthorized() => anyhow!(

@@ -155,10 +155,8 @@ impl CutOver {
             self.first_route().await?;
             loop {
                 let route = self.home.read_route().await?;
-                let (has_moved, needs_topics) = (
-                    self.has_moved(&route)?,
-                    self.movement.as_ref().is_none_or(|wave| !wave.topics.is_empty()),
-                );
+                let has_moved = self.has_moved(&route)?;
+                let needs_topics = self.movement.as_ref().is_none_or(|wave| !wave.topics.is_empty());
                 if has_moved || route.stage >= Stage::Promoting || needs_topics && scope.topics.is_empty() {
                     let placement = &self.home.placement(&route)?;
                     let given_up = GivenUp { cluster: self.target.id().await?, route: &route, placement };
@@ -284,7 +282,8 @@ impl CutOver {
             // The source's topic records which groups have completed the last switch.
             self.source.store.sync().await?;
         }
-        let (of_versions, ids) = (self.check_versions().await?, self.moving_ids());
+        let of_versions = self.check_versions().await?;
+        let ids = self.moving_ids();
         let (mut survey, needs) = tokio::try_join!(
             Survey::read(leaving, scope, &ids, self.movement.is_some()),
             self.needs(route, scope)
@@ -305,7 +304,8 @@ impl CutOver {
             .waits
             .extend(moving.map(|groups| format!("the group {groups} has not completed the last switch")));
         if found.problems.is_empty() {
-            let (other, theirs) = (self.other(), self.other().read_route().await?);
+            let other = self.other();
+            let theirs = self.other().read_route().await?;
             let has_gateways = !findings::is_left(route, &theirs) && other.has_running(|_| true).await?;
             found.add_target(route, &theirs, has_gateways);
             let forecast = Forecast::measure(&self.source, &self.target, scope, (&survey, reports)).await?;
@@ -336,7 +336,8 @@ impl CutOver {
     /// Ends this command's attempt, or one of the same applications that awaits a promotion. Returns true if they have moved.
     pub fn settle(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
         Box::pin(async move {
-            let (own, begun) = (lock(&self.progress).route.attempt.id.clone(), Instant::now());
+            let own = lock(&self.progress).route.attempt.id.clone();
+            let begun = Instant::now();
             let once = || async {
                 let route = self.home.read_route().await?;
                 let is_inherited = own.is_empty()

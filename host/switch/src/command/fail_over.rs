@@ -123,7 +123,9 @@ impl FailOver<'_> {
 
     /// Fails unless the cluster is silent, or its topic of the gateways is offline. A refusal is a response too.
     async fn ensure_lost(&self) -> anyhow::Result<()> {
-        let (lost, address, is_reused) = (self.lost, self.lost.address(), self.assurances.is_address_reused);
+        let lost = self.lost;
+        let address = self.lost.address();
+        let is_reused = self.assurances.is_address_reused;
         let answers = async {
             match lost.cluster.topics(Topics::Named(&[GATEWAYS_TOPIC.to_owned()])).await {
                 Err(error) if !is_reused && (error.is_denied() || !error.is_temporary()) => {
@@ -189,7 +191,8 @@ impl FailOver<'_> {
             route.attempt.era,
             self.survivor.era_of_other(),
         ]);
-        let (era, store) = (eras.max().unwrap_or(0).saturating_add(1), &self.survivor.store);
+        let era = eras.max().unwrap_or(0).saturating_add(1);
+        let store = &self.survivor.store;
         ensure!(era <= ERA_MAX, "gateways can switch {ERA_MAX} times");
         let division = waves.and_then(|placement| placement.division.as_ref());
         let source =
@@ -227,7 +230,8 @@ impl FailOver<'_> {
             "a gateway has changed its report meanwhile; repeat the command"
         );
         let arrival = Arrival { source, addresses, handover, is_forced: true };
-        let (attempt, switched) = (Default::default(), Timeline::default().after(Stage::Serving, now_ms()));
+        let attempt = Default::default();
+        let switched = Timeline::default().after(Stage::Serving, now_ms());
         let next = Route { attempt, switched, ..route.then(Stage::Serving) };
         let next = match waves {
             Some(last) => {

@@ -28,7 +28,8 @@ impl<'a> Leaving<'a> {
         route: &Route,
         moving_set: &'a MovingSet,
     ) -> anyhow::Result<Self> {
-        let (placement, is_from_home) = (home.placement(route)?, Arc::ptr_eq(source, home));
+        let placement = home.placement(route)?;
+        let is_from_home = Arc::ptr_eq(source, home);
         let mut eras = Vec::from_iter(is_from_home.then(|| Era::of(source, route)).transpose()?);
         for moved_set in placement.moved_sets() {
             let owner = placement.owner_in(moved_set.era);

@@ -90,7 +90,8 @@ impl Movement {
 impl Share {
     /// Returns what has yet to move.
     pub(crate) fn pending(&self, placement: &Placement) -> Self {
-        let (mut rest, away) = (self.clone(), applications_of(placement.away()));
+        let mut rest = self.clone();
+        let away = applications_of(placement.away());
         rest.eras.retain(|era| placement.owner_in(*era).is_away);
         rest.applications.retain(|name| away.contains(name) == self.is_return);
         rest.topics.retain(|name| placement.owner(Resource::Topic, name).is_away == self.is_return);
@@ -107,7 +108,8 @@ impl Share {
 impl Situation {
     /// Chooses what leaves the cluster with the route. Returns `None` if that is everything at once.
     pub(crate) fn advance(&self, choice: Option<&Choice>, order: &Waves) -> anyhow::Result<Option<Movement>> {
-        let (away, last) = (self.placement.away(), order.waves.len().max(1));
+        let away = self.placement.away();
+        let last = order.waves.len().max(1);
         let next = away.len() + 1;
         let named = match choice.cloned() {
             Some(Choice::Number(number)) if (1..next).contains(&number) => {
@@ -199,7 +201,8 @@ impl Situation {
     }
 
     fn retreat_by_name(&self, named: &Share) -> anyhow::Result<Movement> {
-        let (mut share, away) = (named.pending(&self.placement), self.placement.away());
+        let mut share = named.pending(&self.placement);
+        let away = self.placement.away();
         if share.is_empty() {
             let is_meant = |last: &&Return| {
                 let has_groups = matches!(&last.moving_set, MovingSet::Wave(own) if !own.groups.is_disjoint(&named.groups));

@@ -99,7 +99,8 @@ impl Survey {
         transactional_ids: &[String],
         is_wave: bool,
     ) -> anyhow::Result<Self> {
-        let (link, home) = (leaving.source, leaving.home);
+        let link = leaving.source;
+        let home = leaving.home;
         let of_topics = async {
             let names = Vec::from_iter(scope.topics.iter().cloned());
             let among = if is_wave { Topics::Named(&names) } else { Topics::All };
@@ -201,7 +202,8 @@ mod tests {
             };
             (of(topic), one)
         });
-        let (producer, state) = (Identity { id: 7, epoch: 0 }, "Ongoing".to_owned());
+        let producer = Identity { id: 7, epoch: 0 };
+        let state = "Ongoing".to_owned();
         let open =
             Transaction { producer, timeout_ms: 0, start_ms: 0, state, partitions: vec![of("healthy")] };
         let survey = Survey {

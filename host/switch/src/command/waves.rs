@@ -93,7 +93,8 @@ impl Waves {
         topics: &BTreeSet<String>,
         clients: &BTreeSet<Client>,
     ) -> Self {
-        let (gone, mut rest) = (applications_of(moved), observation.clone());
+        let gone = applications_of(moved);
+        let mut rest = observation.clone();
         let has_moved = |(resource, name): (Resource, &str)| match resource {
             Resource::Topic => away.contains(name),
             _ => moved.iter().any(|one| one.names(resource).contains(name)),
@@ -150,7 +151,8 @@ impl Waves {
 
     /// Puts each application into the earliest possible wave. `topics` may have some that nobody has used.
     fn new(observation: &Observation, topics: &BTreeSet<String>, clients: &BTreeSet<Client>) -> Self {
-        let (accesses, mut waves) = (&observation.accesses, Vec::<Wave>::new());
+        let accesses = &observation.accesses;
+        let mut waves = Vec::<Wave>::new();
         let places = graph(accesses.iter()).places();
         let mut ties = ties::by_application(accesses, &places, clients);
         let mut unwritten = topics.clone();
@@ -194,7 +196,8 @@ fn millis(time: Duration) -> u64 {
 
 fn readers(accesses: &BTreeSet<Access>) -> BTreeMap<&str, BTreeSet<String>> {
     let with = |operation| accesses.iter().filter(move |access| access.operation == operation);
-    let (mut of_topics, mut of_writers) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    let mut of_topics = BTreeMap::<_, Vec<_>>::new();
+    let mut of_writers = BTreeMap::<_, BTreeSet<_>>::new();
     with(Operation::Read).for_each(|read| of_topics.entry(&read.name).or_default().push(&read.application));
     for Access { application, name, .. } in with(Operation::Write) {
         let others = of_topics.get(name).into_iter().flatten().filter(|reader| **reader != application);

@@ -59,14 +59,17 @@ impl Directory {
 
     /// Lists the topics again. Callers that arrive meanwhile share the next request.
     pub async fn refresh(&self, eras: &Eras) -> anyhow::Result<()> {
-        let (asked, mut last) = (Instant::now(), self.listed.lock().await);
+        let asked = Instant::now();
+        let mut last = self.listed.lock().await;
         let Some(away) = eras.away.as_ref().filter(|_| last.is_none_or(|begun| begun <= asked)) else {
             return Ok(());
         };
-        let (begun, [at_home, at_away]) = (Instant::now(), &self.is_silent);
+        let begun = Instant::now();
+        let [at_home, at_away] = &self.is_silent;
         let are_ids_final = eras.rest.link.renewals().is_empty();
         let (ours, theirs) = tokio::join!(list(&eras.rest.link, at_home), list(away, at_away));
-        (*lock(&self.listings), *last) = ([ours?, theirs?], Some(begun));
+        *lock(&self.listings) = [ours?, theirs?];
+        *last = Some(begun);
         self.expects_new_ids.store(!are_ids_final, Relaxed);
         Ok(())
     }
@@ -83,10 +86,8 @@ impl Directory {
         // claim.
         home.read_claims().await?;
         let is_away = |topic: &&TopicInfo| eras.is_away(eras.of_topic(&topic.name));
-        let (moved, mut others) = (
-            theirs.beyond(&ours).filter(is_away).collect(),
-            Vec::from_iter(ours.beyond(&theirs).filter(|topic| !is_away(topic))),
-        );
+        let moved = theirs.beyond(&ours).filter(is_away).collect();
+        let mut others = Vec::from_iter(ours.beyond(&theirs).filter(|topic| !is_away(topic)));
         if !others.is_empty() {
             let selected = division
                 .template
@@ -102,7 +103,8 @@ impl Directory {
         for topic in
             ours.topics.values().filter(|topic| !theirs.topics.contains_key(&topic.name)).filter(is_away)
         {
-            let (at, owner) = (home.address(), away.address());
+            let at = home.address();
+            let owner = away.address();
             failures.insert(topic.name.clone(), format!("it belongs to {owner}, which lacks it, so no client sees the one at {at}; create it through a gateway, or delete it there"));
         }
         Ok(failures)

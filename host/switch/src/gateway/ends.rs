@@ -34,7 +34,8 @@ impl Ends {
     }
 
     fn update(&self, topic: &str, change: impl FnOnce(&mut TopicEnds)) {
-        let (mut all, now) = (lock(&self.0), Instant::now());
+        let mut all = lock(&self.0);
+        let now = Instant::now();
         let (known, named) = match all.get_mut(topic) {
             Some(found) => found,
             None => all.entry(topic.to_owned()).or_insert((TopicEnds::default(), now)),

@@ -182,7 +182,8 @@ impl Eras {
         if is_same_route && self.failure.is_none() {
             return Ok(None);
         }
-        let (home, placement) = (links.home, links.home.placement(route)?);
+        let home = links.home;
+        let placement = links.home.placement(route)?;
         let lacking =
             || format!("waves of {} have moved to another cluster; name it in --target", home.address());
         let kept = self

@@ -130,7 +130,8 @@ impl State {
     /// Returns true if the latest attempt holds this request. Unclaimed names are held too, because other gateways
     /// could claim them after the switch.
     fn holds(&self, Subject { application, effect, names }: &Subject) -> bool {
-        let (moving_set, eras) = (&self.moving_set, &self.eras);
+        let moving_set = &self.moving_set;
+        let eras = &self.eras;
         let is_held = |(resource, name): &(Resource, String)| {
             *resource == Resource::TransactionalId && moving_set.has(application)
                 || !eras.is_known(*resource, name)
@@ -146,10 +147,9 @@ impl State {
     }
 
     fn pass(&self, subject: &Arc<Subject>) -> Option<Pass> {
-        let (stage, unread) = (
-            if self.stage != Stage::Serving && self.holds(subject) { self.stage } else { Stage::Serving },
-            &self.eras.unread,
-        );
+        let stage =
+            if self.stage != Stage::Serving && self.holds(subject) { self.stage } else { Stage::Serving };
+        let unread = &self.eras.unread;
         let lacks_era = !unread.is_empty()
             && subject.effect != Effect::Locates
             && subject.eras(&self.eras).any(|era| unread.contains(&era.number));
@@ -283,7 +283,8 @@ impl Gate {
     pub(crate) fn begin(&self, eras: Eras) {
         self.state.send_modify(|state| {
             if !state.eras.overlap(&eras) {
-                (state.registered, state.provisional) = (None, None);
+                state.registered = None;
+                state.provisional = None;
             }
             state.eras = Arc::new(eras);
         });
@@ -295,7 +296,8 @@ impl Gate {
             if is_new {
                 lock(&self.successors).follow(route);
                 state.in_flight.begin_step();
-                (state.step, state.stage) = (route.step, route.stage);
+                state.step = route.step;
+                state.stage = route.stage;
                 state.moving_set = route.attempt.moving_set.clone();
             }
             is_new
@@ -352,7 +354,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_write_under_a_provisional_lease_needs_a_later_read() {
-        let (gate, earlier, moment) = (gate(), Instant::now(), Duration::from_millis(10));
+        let gate = gate();
+        let earlier = Instant::now();
+        let moment = Duration::from_millis(10);
         gate.renew(Renewal::Provisional(earlier));
         advance(moment).await;
         let mut write = std::pin::pin!(gate.until_current());

@@ -124,7 +124,8 @@ impl<'a> MovedGroup<'a> {
     }
 
     async fn propose(self, step: u64, state: &State) -> anyhow::Result<bool> {
-        let (store, register) = (&self.era.link.store, self.key("state"));
+        let store = &self.era.link.store;
+        let register = self.key("state");
         store.write_combined(store.replacement(&register, step, state)).await?;
         store.is_current(&register, step, state)
     }

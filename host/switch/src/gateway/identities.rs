@@ -111,8 +111,11 @@ mod tests {
     }
 
     fn era(at_client: (i64, i16), at_cluster: (i64, i16), idle: Option<String>) -> Era {
-        let (at_client, at_cluster) = (identity(at_client), identity(at_cluster));
-        let (has_committed, carried, sequences) = Default::default();
+        let at_client = identity(at_client);
+        let at_cluster = identity(at_cluster);
+        let has_committed = Default::default();
+        let carried = Default::default();
+        let sequences = Default::default();
         let transactors =
             [("a".to_owned(), Transactor { at_client, at_cluster, has_committed, carried, sequences })]
                 .into();

@@ -205,7 +205,7 @@ impl Participant {
             loop {
                 tokio::select! {
                     biased;
-                    () = self.until_arrival(here, there) => (here, there) = (there, here),
+                    () = self.until_arrival(here, there) => std::mem::swap(&mut here, &mut there),
                     () = self.until_released(here) => break,
                     never = self.serve(here, Some(there), apply_rules) => return never,
                 }
@@ -313,7 +313,8 @@ impl Participant {
 
     /// Ends each attempt that takes too long.
     async fn limit_attempts(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
-        let (mut timed, mut since) = (None, Instant::now());
+        let mut timed = None;
+        let mut since = Instant::now();
         loop {
             sleep(2 * SWITCH_INTERVAL).await;
             let route = here.route().unwrap_or_default();
@@ -321,7 +322,8 @@ impl Participant {
             let phase =
                 Some((route.attempt.id.clone(), (route.stage <= Stage::Preparing).then_some(route.step)));
             if phase != timed {
-                (timed, since) = (phase, Instant::now());
+                timed = phase;
+                since = Instant::now();
             }
             let limit = if route.stage > Stage::Preparing {
                 Duration::from_millis(route.attempt.hold_ms)
@@ -358,7 +360,8 @@ impl Participant {
     /// Moves the groups after each switch, and then keeps deleting what is outdated.
     async fn follow_up_switches(&self) -> Infallible {
         loop {
-            let (eras, id) = (self.gate.eras(), self.id.simple().to_string());
+            let eras = self.gate.eras();
+            let id = self.id.simple().to_string();
             let era = &eras.rest;
             let work = async {
                 join_all(Vec::from_iter(eras.all().map(|era| groups::settle_all(era, &id, &self.seats))))

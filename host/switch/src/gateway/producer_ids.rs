@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn carried_ids_collide_with_no_other() {
-        let (eras, mut seen) = ([0, 1, 2, ERA_MAX], BTreeSet::new());
+        let eras = [0, 1, 2, ERA_MAX];
+        let mut seen = BTreeSet::new();
         for (assigned, issued) in
             [0, 1_000, ASSIGNED_MAX].into_iter().flat_map(|id| eras.map(|era| (id, era)))
         {

@@ -32,8 +32,8 @@ impl Successors {
         self.step = (*stage == Stage::Preparing).then(Instant::now);
         self.admitted.retain(|_, at| self.step.is_some() && at.elapsed() < DELAY_MAX);
         self.families = attempt.awaited.iter().map(|id| family(id)).collect();
-        (self.awaited, self.delay) =
-            (attempt.awaited.clone(), DELAY_MAX.min(Duration::from_millis(attempt.hold_ms)));
+        self.awaited = attempt.awaited.clone();
+        self.delay = DELAY_MAX.min(Duration::from_millis(attempt.hold_ms));
     }
 
     /// Returns the time for which the beginning of a transaction waits.

@@ -23,7 +23,8 @@ impl ClusterLink {
     /// Coordinators do not describe this. So this repeats InitProducerId with the previous epoch, which succeeds only
     /// for the same instance and does not raise the epoch again.
     pub async fn has_raised_epoch(&self, transactional_id: &str, latest: Identity) -> anyhow::Result<bool> {
-        let (names, earlier) = ([transactional_id.to_owned()], latest.before());
+        let names = [transactional_id.to_owned()];
+        let earlier = latest.before();
         let found = self.transactions(&names).await?.into_values().next();
         let Some(found) = found.filter(|one| one.producer == latest && !one.is_open()) else {
             return Ok(false);

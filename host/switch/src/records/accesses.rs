@@ -168,7 +168,8 @@ fn applications(content: &Content) -> impl Iterator<Item = &str> {
 impl ClusterLink {
     /// Returns the name under which the accesses of a client are noted.
     pub fn application_of(&self, client: &Client) -> Arc<str> {
-        let (name, content) = (client.application(), self.store.content());
+        let name = client.application();
+        let content = self.store.content();
         let own = Resource::Access.key(&format!("{name}{SEPARATOR}"));
         let has_room = content.under(&own).next().is_some()
             || applications(&content).nth(APPLICATIONS_MAX - 1).is_none();
@@ -198,7 +199,9 @@ impl ClusterLink {
 
     /// Returns the accesses that are remembered, and the time that they cover.
     pub(crate) fn observation(&self) -> Observation {
-        let (prefix, mut accesses, mut first_ms) = (Resource::Access.key(""), BTreeSet::new(), now_ms());
+        let prefix = Resource::Access.key("");
+        let mut accesses = BTreeSet::new();
+        let mut first_ms = now_ms();
         let mut after = prefix.clone();
         while let piece @ [.., (last, _)] = self.records_after(&prefix, &after).as_slice() {
             accesses.extend(piece.iter().filter_map(|(key, _)| Access::parse(key.strip_prefix(&prefix)?)));

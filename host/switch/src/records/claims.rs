@@ -11,7 +11,8 @@ use crate::records::usage::{CLAIMS, Resource};
 
 fn name_in(key: &str) -> Option<(Resource, String)> {
     let mut parts = key.strip_prefix(CLAIMS)?.split('/');
-    let (word, name) = (parts.next()?, parts.next()?);
+    let word = parts.next()?;
+    let name = parts.next()?;
     let resource = Resource::OWNED.into_iter().find(|resource| resource.word() == word)?;
     Some((resource, name.replace("%00", "\0").replace("%2F", "/").replace("%25", "%")))
 }

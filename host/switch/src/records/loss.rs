@@ -124,7 +124,9 @@ impl ClusterLink {
 
     /// Returns true if the clients use the other cluster, as far as the records of both tell.
     fn has_yielded_to(&self, other: &Self) -> anyhow::Result<bool> {
-        let (ours, theirs, is_blank) = (self.route()?, other.route()?, self.store.content().is_blank());
+        let ours = self.route()?;
+        let theirs = other.route()?;
+        let is_blank = self.store.content().is_blank();
         let is_later = theirs.era > ours.era
             && theirs.stage != Stage::Left
             && !ours.has_abandoned(theirs.arrival.as_ref());

@@ -215,10 +215,8 @@ impl ClusterLink {
             topics.iter().filter(|name| is_marked(name) && !described.contains_key(*name)).cloned(),
         );
         let mut listed = self.with_address(self.cluster.topics(Topics::Named(&marked)).await)?;
-        let (ends, count) = (
-            self.ends(&listed, false).await,
-            listed.iter().map(|topic| topic.partitions.len()).sum::<usize>(),
-        );
+        let ends = self.ends(&listed, false).await;
+        let count = listed.iter().map(|topic| topic.partitions.len()).sum::<usize>();
         ensure!(ends.len() == count, "a leader of {} has not answered", self.address());
         let written = BTreeSet::from_iter(ends.iter().filter(|(_, end)| **end > 0).map(|(of, _)| &of.topic));
         listed.retain(|topic| !written.contains(&topic.name));
@@ -233,8 +231,8 @@ impl ClusterLink {
                 .first()
                 .context("the cluster lists no brokers")?
                 .id;
-            let (request, own) =
-                (DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS), TopicName(name.clone().into()));
+            let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
+            let own = TopicName(name.clone().into());
             let request = match self.with_address(self.cluster.version_of(any, ApiKey::DeleteTopics).await)? {
                 ..DELETES_BY_ID => request.with_topic_names(vec![own]),
                 _ => request.with_topics(vec![DeleteTopicState::default().with_name(Some(own))]),

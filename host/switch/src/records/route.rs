@@ -184,7 +184,8 @@ impl ClusterLink {
         if self.store.is_missing().await? {
             return Ok(None);
         }
-        let (route, from) = (self.read_route().await?, self.address());
+        let route = self.read_route().await?;
+        let from = self.address();
         if route.stage == Stage::Left {
             return Ok(Some(format!("the clients of {from} have moved to {}", route.attempt.address)));
         }

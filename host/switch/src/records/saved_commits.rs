@@ -14,8 +14,8 @@ const SAVED: &str = "switch/commits/";
 impl ClusterLink {
     /// Replaces the saved commits by those that these groups now have at their owner.
     pub(crate) async fn save_commits(&self, owner: &Self, groups: &BTreeSet<String>) -> anyhow::Result<()> {
-        let (listed, mut by_node) =
-            (owner.with_address(owner.cluster.groups().await)?, BTreeMap::<_, Vec<_>>::new());
+        let listed = owner.with_address(owner.cluster.groups().await)?;
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
         for (id, node) in listed.iter().filter(|(id, _)| groups.contains(id)) {
             by_node.entry(*node).or_default().push(id.as_str());
         }

@@ -48,7 +48,8 @@ async fn target<'a>(
 
 /// Completes a promotion that has begun and returns true, or else makes it impossible.
 async fn follow_promotion(home: &ClusterLink, target: &ClusterLink, route: &Route) -> anyhow::Result<bool> {
-    let (topics, promoter) = (names(&route.attempt), target.copies.promoter());
+    let topics = names(&route.attempt);
+    let promoter = target.copies.promoter();
     // Without copies, the stage itself is the decision.
     let rest = if topics.is_empty() { Vec::new() } else { unpromoted(target, &topics).await? };
     if !rest.is_empty() && rest.len() == topics.len() {
@@ -73,7 +74,8 @@ pub(crate) async fn conclude(
     (target, copies): (&ClusterLink, &Copies),
     route: &Route,
 ) -> anyhow::Result<()> {
-    let (attempt, switched) = (&route.attempt, route.attempt.timeline.after(Stage::Promoting, now_ms()));
+    let attempt = &route.attempt;
+    let switched = route.attempt.timeline.after(Stage::Promoting, now_ms());
     complete(target, copies, &names(attempt)).await?;
     let next = |last: &Route| Route {
         placed: attempt.placed.clone(),

@@ -29,7 +29,8 @@ impl ClusterLink {
     /// Makes the copy at the other cluster equal to the present rules, unless gateways may serve that cluster.
     pub(crate) async fn copy_rules_to(&self, there: &Self) -> anyhow::Result<()> {
         let theirs = there.read_route().await?;
-        let (id, ours) = (self.id().await?, self.read_route().await?);
+        let id = self.id().await?;
+        let ours = self.read_route().await?;
         let is_unused = match theirs.stage {
             Stage::Left => theirs.attempt.target == *id,
             _ => {
@@ -43,8 +44,8 @@ impl ClusterLink {
         if !is_serving || is_lagging || self.loss().is_some() || id == there.id().await? {
             return Ok(());
         }
-        let (changes, prefix) =
-            (difference(there.standby_of(id), self.rules()).into_iter(), format!("{STANDBY}{id}/"));
+        let changes = difference(there.standby_of(id), self.rules()).into_iter();
+        let prefix = format!("{STANDBY}{id}/");
         let changes = changes.map(|(key, value)| (format!("{prefix}{key}"), value));
         let is_new = ours.latest_era() > there.era_of_other();
         there
@@ -83,7 +84,8 @@ impl ClusterLink {
 
     /// Returns the cluster whose rules this one must get before it is served, because nothing was ever deployed here.
     pub(crate) fn rules_to_adopt(&self) -> anyhow::Result<Option<String>> {
-        let (mut clusters, origin) = (self.copied_clusters()?, self.store.get::<Origin>(ORIGIN));
+        let mut clusters = self.copied_clusters()?;
+        let origin = self.store.get::<Origin>(ORIGIN);
         let content = self.store.content();
         let is_unchanged =
             content.records.get(ORIGIN).is_some_and(|record| record.offset >= content.revision);

@@ -207,7 +207,8 @@ impl Usage {
         name: &str,
         change: impl FnOnce(Option<Membership>) -> Option<Membership>,
     ) {
-        let (key, mut pending) = (resource.key(name), lock(&self.pending));
+        let key = resource.key(name);
+        let mut pending = lock(&self.pending);
         let last =
             pending.get(&key).cloned().or_else(|| self.home().link.store.get(&key)).unwrap_or_default();
         let first_ms = (resource == Resource::Access).then(|| last.first_ms.unwrap_or_else(now_ms));
@@ -253,14 +254,16 @@ impl ClusterLink {
 
     /// Returns the names whose latest usage record is at or after this offset.
     pub(crate) fn used_since(&self, resource: Resource, offset: i64) -> BTreeSet<String> {
-        let (content, prefix) = (self.store.content(), resource.key(""));
+        let content = self.store.content();
+        let prefix = resource.key("");
         let later = content.under(&prefix).filter(|(_, record)| record.offset >= offset);
         later.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())).collect()
     }
 
     /// Returns the offset after the last use of a topic that this process has known for [`UNUSED`].
     pub(crate) fn unused_below(&self) -> i64 {
-        let (content, prefix) = (self.store.content(), Resource::Topic.key(""));
+        let content = self.store.content();
+        let prefix = Resource::Topic.key("");
         let old = content.under(&prefix).filter(|(_, record)| record.read.elapsed() > UNUSED);
         old.map(|(_, record)| record.offset.saturating_add(1)).max().unwrap_or(0)
     }
@@ -268,7 +271,8 @@ impl ClusterLink {
     /// Returns the topics that clients have used, and for each whether a gateway has found it unused lately.
     pub(crate) fn used_topics(&self) -> anyhow::Result<BTreeMap<String, bool>> {
         let below = self.reports()?.values().map(|report| report.unused_below).max().unwrap_or(0);
-        let (content, prefix) = (self.store.content(), Resource::Topic.key(""));
+        let content = self.store.content();
+        let prefix = Resource::Topic.key("");
         let all =
             content.under(&prefix).filter_map(|(key, record)| Some((key.strip_prefix(&prefix)?, record)));
         Ok(all.map(|(name, record)| (name.to_owned(), record.offset < below)).collect())
@@ -284,7 +288,8 @@ impl ClusterLink {
             let is_idle = move |key: &String| self.store.age(key) > Some(2 * resource.refreshed());
             old.map(move |(name, _)| resource.key(&name)).filter(is_idle).map(|key| (key, None))
         });
-        let (old, of_ids) = (Vec::from_iter(old), Resource::TransactionalId.key(""));
+        let old = Vec::from_iter(old);
+        let of_ids = Resource::TransactionalId.key("");
         // Kafka has forgotten these ids too, and Flink has a new one for each checkpoint.
         let ids = old.iter().filter_map(|(key, _)| key.strip_prefix(&of_ids));
         let claims =

@@ -128,7 +128,8 @@ fn visible_end(log: &Log, isolation: i8) -> i64 {
 }
 
 fn read(log: &Log, asked: &FetchPartition, isolation: i8) -> Result<PartitionData, ErrorCode> {
-    let (from, to) = (asked.fetch_offset, visible_end(log, isolation));
+    let from = asked.fetch_offset;
+    let to = visible_end(log, isolation);
     let mut data = message!(PartitionData {
         high_watermark: log.end,
         last_stable_offset: log.stable(),
@@ -137,7 +138,8 @@ fn read(log: &Log, asked: &FetchPartition, isolation: i8) -> Result<PartitionDat
     if asked.last_fetched_epoch >= 0 {
         let end = log.end_of_epoch(asked.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
         if end < from {
-            (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) = (asked.last_fetched_epoch, end);
+            data.diverging_epoch.epoch = asked.last_fetched_epoch;
+            data.diverging_epoch.end_offset = end;
             return Ok(data);
         }
     }

@@ -237,7 +237,8 @@ impl Record {
 impl Producer {
     fn enter(&mut self, epoch: i16, timestamp: i64) {
         self.batches.retain(|batch| batch.producer_epoch == epoch);
-        (self.epoch, self.timestamp) = (epoch, timestamp);
+        self.epoch = epoch;
+        self.timestamp = timestamp;
     }
 }
 

@@ -74,7 +74,8 @@ impl Group {
         if generation < 0 && self.is_empty() {
             return Ok(None);
         }
-        let (state, protocol) = (self.state, self.protocol.clone());
+        let state = self.state;
+        let protocol = self.protocol.clone();
         let share = self.current(id, generation)?.share(&protocol);
         require(state != State::Completing, ErrorCode::RebalanceInProgress).map(|()| Some(share))
     }
@@ -93,7 +94,8 @@ impl Group {
     }
 
     pub(super) fn join(&mut self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-        let (id, protocols) = (&request.member_id, &request.protocols);
+        let id = &request.member_id;
+        let protocols = &request.protocols;
         require(protocols.iter().any(|one| self.supports(&one.name)), ErrorCode::InconsistentGroupProtocol)?;
         self.members.extend(
             self.pending.extract_if(.., |one| one == id).map(|id| Member { id, ..Member::default() }),
@@ -106,7 +108,8 @@ impl Group {
         };
         let member = self.member(id)?;
         if rebalances || member.protocols != *protocols {
-            (member.protocols, member.is_joining) = (protocols.clone(), true);
+            member.protocols = protocols.clone();
+            member.is_joining = true;
             member.session_timeout = request.session_timeout_ms.into();
             member.rebalance_timeout = request.rebalance_timeout_ms.into();
             self.rebalance();
@@ -165,7 +168,8 @@ impl Group {
 
     /// Returns a member of the present generation, and renews its session.
     fn current(&mut self, id: &StrBytes, generation: i32) -> Result<&mut Member, ErrorCode> {
-        let (is_current, member) = (generation == self.generation, self.member(id)?);
+        let is_current = generation == self.generation;
+        let member = self.member(id)?;
         require(is_current, ErrorCode::IllegalGeneration)?;
         member.seen = now();
         Ok(member)
@@ -190,7 +194,8 @@ impl Group {
 
     fn rebalance(&mut self) {
         if self.members.iter().all(|member| member.is_joining) {
-            (self.generation, self.state) = (self.generation + 1, State::Completing);
+            self.generation = self.generation + 1;
+            self.state = State::Completing;
             // The members of the simulation never differ in their order of the assignors that all have.
             let preferred = self
                 .members

@@ -124,7 +124,8 @@ impl Cluster {
     }
 
     pub(super) fn find_coordinator(&self, request: &FindCoordinatorRequest) -> FindCoordinatorResponse {
-        let (node, host) = (self.coordinator, self.side.host());
+        let node = self.coordinator;
+        let host = self.side.host();
         if request.coordinator_keys.is_empty() {
             return message!(FindCoordinatorResponse {
                 node_id: node.into(),

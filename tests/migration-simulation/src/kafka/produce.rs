@@ -25,8 +25,8 @@ impl Cluster {
         let topics = request.topic_data.iter().map(|topic| {
             let partitions = topic.partition_data.iter().map(|one| {
                 let result = self.resolve(&topic.name, topic.topic_id).and_then(|topic| {
-                    let (partition, batch) =
-                        (Partition { topic, index: one.index }, one.records.as_deref().unwrap_or_default());
+                    let partition = Partition { topic, index: one.index };
+                    let batch = one.records.as_deref().unwrap_or_default();
                     match context.role {
                         Some(_) => self.append_for_client(context, partition, batch),
                         None => self.append(context, partition, batch, request.acks),

@@ -53,7 +53,8 @@ pub(crate) enum Restriction {
 
 impl Restriction {
     pub(crate) fn new(random: &mut Random) -> Self {
-        let (name, bounds) = (pick(random, DEFAULTS).0, pick(random, &BOUNDS));
+        let name = pick(random, DEFAULTS).0;
+        let bounds = pick(random, &BOUNDS);
         let of_configs = [
             Self::Refused(name),
             Self::Fixed(name),

@@ -48,7 +48,8 @@ impl Cluster {
         topic: &CreatableTopic,
         only_validate: bool,
     ) -> Result<CreatableTopicResult, ErrorCode> {
-        let (name, partitions) = (topic.name.as_str(), topic.num_partitions.max(1));
+        let name = topic.name.as_str();
+        let partitions = topic.num_partitions.max(1);
         require(!self.topics.contains_key(name), ErrorCode::TopicAlreadyExists)?;
         require(
             i32::from(topic.replication_factor) <= self.setup.brokers,

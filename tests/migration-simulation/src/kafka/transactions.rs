@@ -101,7 +101,8 @@ impl Cluster {
         let is_latest =
             |epoch| request.producer_id.0 == transactor.producer && (is_retry || epoch == transactor.epoch);
         require(own.is_none_or(is_latest), ErrorCode::InvalidProducerEpoch)?;
-        (transactor.last_epoch, transactor.has_committed) = (own, None);
+        transactor.last_epoch = own;
+        transactor.has_committed = None;
         if !is_retry {
             self.fence_transactor(id);
             self.note_effect(context, Effect::Other("raises the epoch".to_owned()));
@@ -157,7 +158,8 @@ impl Cluster {
             require(self.allows(principal, Operation::Write, topic), ErrorCode::TopicAuthorizationFailed)?;
             self.log(topic, index)?;
             self.check_coordinator(context)?;
-            let (producer, epoch) = (request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
+            let producer = request.v3_and_below_producer_id.0;
+            let epoch = request.v3_and_below_producer_epoch;
             let is_new = self
                 .transactor(&request.v3_and_below_transactional_id, (producer, epoch))?
                 .add(Partition::new(topic, index));
@@ -196,9 +198,11 @@ impl Cluster {
 
     /// Returns the epoch with which the producer goes on.
     fn end(&mut self, context: Context, request: &EndTxnRequest) -> Result<i16, ErrorCode> {
-        let (id, commits, raises) =
-            (request.transactional_id.as_str(), request.committed, context.version >= RAISING_END);
-        let (producer, next) = (request.producer_id.0, request.producer_epoch + i16::from(raises));
+        let id = request.transactional_id.as_str();
+        let commits = request.committed;
+        let raises = context.version >= RAISING_END;
+        let producer = request.producer_id.0;
+        let next = request.producer_epoch + i16::from(raises);
         if let Ok(Transactor { begun: None, has_committed: Some(last), .. }) =
             self.transactor(id, (producer, next))
         {
@@ -208,7 +212,8 @@ impl Cluster {
         if context.role.is_some() {
             require(transactor.begun.is_some() || raises && !commits, ErrorCode::InvalidTxnState)?;
             transactor.last_epoch = raises.then_some(transactor.epoch).or(transactor.last_epoch);
-            (transactor.epoch, transactor.has_committed) = (next, Some(commits));
+            transactor.epoch = next;
+            transactor.has_committed = Some(commits);
         }
         self.end_transaction(id, commits);
         self.note_effect(context, Effect::Other(if commits { "commits" } else { "aborts" }.to_owned()));

@@ -83,6 +83,7 @@ pub(crate) async fn run(number: usize, handle: Arc<Handle>) -> Exit {
 
 /// Connects to an advertised port. Returns `None` unless this gateway runs.
 pub(super) fn connect(number: usize, port: u16) -> Option<DuplexStream> {
-    let ((ours, theirs), port) = (duplex(BUFFER_BYTES), port - BOOTSTRAP_PORT + OWN_PORTS[number]);
+    let (ours, theirs) = duplex(BUFFER_BYTES);
+    let port = port - BOOTSTRAP_PORT + OWN_PORTS[number];
     board(|board| board.gateways[number].as_ref()?.send((port, theirs)).ok()).map(|()| ours)
 }

@@ -85,7 +85,8 @@ impl World {
         if !key.starts_with("switch/route/") {
             return self.journal.note(format_args!("p{id} {} stores {key}", side.host()));
         }
-        let (last, next) = (self.live.routes[side].clone(), Route::read(&value));
+        let last = self.live.routes[side].clone();
+        let next = Route::read(&value);
         if next.step <= last.step {
             return;
         }
@@ -128,7 +129,9 @@ impl World {
         } else {
             live.ahead.push(moved);
         }
-        (live.era, live.switched, live.has_route_moved) = (era, Some(now()), side == Side::New);
+        live.era = era;
+        live.switched = Some(now());
+        live.has_route_moved = side == Side::New;
         self.ledgers.values_mut().for_each(|ledger| ledger.used_at = ledger.home);
     }
 
@@ -158,7 +161,8 @@ impl World {
     }
 
     pub(super) fn tempt_stranger(&mut self) {
-        let (route, topic) = (&self.live.routes[Side::Old], Role::Stranger.topic().unwrap());
+        let route = &self.live.routes[Side::Old];
+        let topic = Role::Stranger.topic().unwrap();
         let is_leaving =
             route.stage == Stage::Promoting && route.attempt.topics.iter().any(|one| one == topic);
         let is_tempted = is_leaving || self.ledgers[topic].home == Side::New;

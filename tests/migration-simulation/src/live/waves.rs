@@ -81,12 +81,14 @@ impl Wave {
 impl World {
     pub(crate) fn play_waves(&mut self) {
         self.pass(OBSERVATION);
-        let (plan, mut returns) = (pick(&mut self.random, &PLANS), self.random.below(3));
+        let plan = pick(&mut self.random, &PLANS);
+        let mut returns = self.random.below(3);
         while let Some(step) = plan.iter().find(|step| !step.iter().all(|wave| self.has_arrived(*wave))) {
             if !self.take_step(step) {
                 return;
             } else if returns > 0 && self.random.one_in(2) {
-                let (latest, is_complete) = (self.live.ahead.len(), self.has_arrived(Wave::Rest));
+                let latest = self.live.ahead.len();
+                let is_complete = self.has_arrived(Wave::Rest);
                 let number = if self.random.one_in(4) { 1 + self.random.index(latest) } else { latest };
                 let moved =
                     Vec::from_iter(plan.iter().copied().flatten().filter(|wave| self.has_arrived(**wave)));
@@ -178,7 +180,8 @@ impl World {
             }
         }
         for wave in waves {
-            let (id, side) = (self.launch_wave(*wave), pick(&mut self.random, &Side::ALL));
+            let id = self.launch_wave(*wave);
+            let side = pick(&mut self.random, &Side::ALL);
             self.processes[id].strike = match weather {
                 Weather::Signals | Weather::Storm => Some(Strike::in_switch(
                     &mut self.random,
@@ -233,7 +236,8 @@ impl World {
     /// Returns false after a violation, and after a fault that only the operator can repair.
     fn can_go_on(&self) -> bool {
         let is_spoiled = |name: &&str| {
-            let (home, ledger) = (self.ledgers[*name].home, &self.ledgers[*name]);
+            let home = self.ledgers[*name].home;
+            let ledger = &self.ledgers[*name];
             let Some(copy) = self.clusters[home.other()].topics.get(*name) else { return false };
             let mut logs = self.clusters[home].topics[*name].logs.iter().zip(&copy.logs);
             *ledger.stage(home.other()) == Stage::Copy

@@ -127,7 +127,8 @@ impl World {
         let key = record.key.unwrap_or_default();
         let Some((name, _)) = key.split_once("/stage/") else { return };
         let ledger = self.ledgers.get_mut(name).unwrap();
-        let (current, is_home) = (ledger.states[side].as_ref(), ledger.home == side);
+        let current = ledger.states[side].as_ref();
+        let is_home = ledger.home == side;
         let Some(value) = record.value else {
             if is_home && current.is_some_and(|current| current.key == key) {
                 self.journal
@@ -174,7 +175,8 @@ impl World {
     }
 
     fn judge_promotion(&mut self, side: Side, id: usize, name: &str) {
-        let (process, ledger) = (&self.processes[id], self.ledgers.get_mut(name).unwrap());
+        let process = &self.processes[id];
+        let ledger = self.ledgers.get_mut(name).unwrap();
         let look = process.last_look();
         ledger.home = side;
         if ledger

@@ -50,7 +50,8 @@ impl World {
         {
             return;
         }
-        let (look, own) = (process.last_look(), process.command.wave.map(|wave| self.topics_of(wave)));
+        let look = process.last_look();
+        let own = process.command.wave.map(|wave| self.topics_of(wave));
         let is_own = |name: &str| own.as_ref().is_none_or(|own| own.contains(name));
         for (name, _) in self.ledgers.iter().filter(|(name, ledger)| ledger.created < look && is_own(name)) {
             if let Some(text) = self.missing(name, look) {
@@ -63,7 +64,8 @@ impl World {
     }
 
     fn missing(&self, name: &str, look: Ms) -> Option<String> {
-        let (ledger, target) = (&self.ledgers[name], self.source.other());
+        let ledger = &self.ledgers[name];
+        let target = self.source.other();
         if !ledger.is_complete_at(target) {
             return Some(format!("{name} is {:?}", ledger.stage(target)));
         }
@@ -91,8 +93,8 @@ impl World {
             return None;
         }
         let ledger = &self.ledgers[name];
-        let (found, expected) =
-            (property.read(&self.clusters[ledger.home], name), ledger.expected(property, look));
+        let found = property.read(&self.clusters[ledger.home], name);
+        let expected = ledger.expected(property, look);
         (!expected.contains(&found)).then(|| {
             format!("{property:?} of {name} at {} is {found:?} instead of {expected:?}", ledger.home.host())
         })
@@ -101,7 +103,8 @@ impl World {
     /// Judges the clusters after a calm command, while none runs.
     pub(crate) fn judge_rest(&mut self) {
         for (name, ledger) in &self.ledgers {
-            let (home, away) = (&self.clusters[ledger.home], &self.clusters[ledger.home.other()]);
+            let home = &self.clusters[ledger.home];
+            let away = &self.clusters[ledger.home.other()];
             let configs = home.topics.get(name).into_iter().flat_map(|topic| topic.configs.keys().cloned());
             for property in ledger.edits.keys().cloned().chain(configs.map(Property::Config)) {
                 let violation = match property {

@@ -25,7 +25,8 @@ const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
 
 impl Trial {
     pub(super) fn stopped_hosts_get_no_replicas(&mut self) -> anyhow::Result<()> {
-        let (broker, runtime) = (self.stock_broker()?, Runtime::new()?);
+        let broker = self.stock_broker()?;
+        let runtime = Runtime::new()?;
         // The first controller is not running.
         let controllers = format!("{},{}", free_address()?, self.kafka.controllers());
         let join = ["--join", &self.kafka.bootstrap(), "--controllers", &controllers, "--node-id", "101"];
@@ -56,7 +57,8 @@ impl Trial {
     }
 
     fn reassignments_leave_cordons(&self, member: &Member) -> anyhow::Result<()> {
-        let (broker, host) = (self.stock_broker()?, Client::connect(self.host.address())?);
+        let broker = self.stock_broker()?;
+        let host = Client::connect(self.host.address())?;
         ensure!(create(&broker, assigned("moved", 1), false)? == 0);
         let before =
             shows(member, "cordon", |image| image.topic("moved").is_some() && is_cordoned(image, STOPPED))?;
@@ -161,7 +163,8 @@ fn shows(member: &Member, what: &str, is_met: impl Fn(&Image) -> bool) -> anyhow
 
 /// Returns the settings of a member that stays fenced and has no server.
 fn config(bootstrap: &str) -> anyhow::Result<JoinConfig> {
-    let (name, host) = ("PLAINTEXT".to_owned(), "127.0.0.1".to_owned());
+    let name = "PLAINTEXT".to_owned();
+    let host = "127.0.0.1".to_owned();
     Ok(JoinConfig {
         bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
         controllers: Vec::new(),

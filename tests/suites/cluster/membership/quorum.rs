@@ -31,13 +31,18 @@ fn hosts_find_new_controllers() -> anyhow::Result<()> {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
-    let (old, new, address) = (free_address()?, [free_address()?, free_address()?], free_address()?);
+    let old = free_address()?;
+    let new = [free_address()?, free_address()?];
+    let address = free_address()?;
     let start = |id, role, address| start(folder.path(), (id, role, address), [old, new[0], new[1]]);
-    let (first, _broker) = (start(1, "controller", old)?, start(4, "broker", address)?);
+    let first = start(1, "controller", old)?;
+    let _broker = start(4, "broker", address)?;
     let join =
         |node| Home::new().map(|home| home.arguments(&["--join", &address.to_string(), "--node-id", node]));
-    let (following, paused) = (join("100")?, join("101")?);
-    let (_following, host) = (following.start()?, paused.start()?);
+    let following = join("100")?;
+    let paused = join("101")?;
+    let _following = following.start()?;
+    let host = paused.start()?;
     let has_brokers = |address, count| {
         let brokers = || Client::connect(address).and_then(|client| client.brokers());
         wait_for(&format!("{count} brokers"), PATIENCE, || Ok(brokers().ok().filter(|found| *found == count)))
@@ -85,7 +90,8 @@ fn start(
     [first, second, third]: [SocketAddr; 3],
 ) -> anyhow::Result<Node> {
     let tool = |name| tools::find(name)?.context("Kafka is missing");
-    let (is_controller, properties) = (role == "controller", folder.join(format!("{id}.properties")));
+    let is_controller = role == "controller";
+    let properties = folder.join(format!("{id}.properties"));
     let listener = if is_controller { "CONTROLLER" } else { "PLAINTEXT" };
     let settings = format!(
         "process.roles={role}\n\

@@ -13,11 +13,13 @@ type Settings = BTreeMap<String, (Option<String>, i8)>;
 
 impl Trial {
     pub(in super::super) fn features_are_those_of_stock_brokers(&mut self) -> anyhow::Result<()> {
-        let (broker, host) = (self.stock_broker()?, Client::connect(self.host.address())?);
+        let broker = self.stock_broker()?;
+        let host = Client::connect(self.host.address())?;
         let (epoch, _) = features(&broker)?;
         let mut state = String::new();
         let same = wait_for("same features", PATIENCE, || {
-            let ((_, expected), (found_epoch, found)) = (features(&broker)?, features(&host)?);
+            let (_, expected) = features(&broker)?;
+            let (found_epoch, found) = features(&host)?;
             state = format!("{found:?} at {found_epoch}, not {expected:?} at {epoch}");
             Ok((found == expected && !found.is_empty() && found_epoch >= epoch).then_some(()))
         });
@@ -25,7 +27,8 @@ impl Trial {
     }
 
     pub(super) fn defaults_are_those_of_stock_brokers(&mut self) -> anyhow::Result<()> {
-        let (broker, host) = (self.stock_broker()?, Client::connect(self.host.address())?);
+        let broker = self.stock_broker()?;
+        let host = Client::connect(self.host.address())?;
         let before = settings(&broker, "1")?;
         for node in ["1", "2"] {
             let address = self.kafka.listener(node.parse()?, "PLAINTEXT")?;
@@ -54,9 +57,11 @@ impl Trial {
 
     /// Sends requests that the cluster refuses: tokens are not for anonymous clients, and there is no such controller.
     pub(super) fn requests_for_any_broker_are_passed_on(&mut self) -> anyhow::Result<()> {
-        let (broker, host) = (self.stock_broker()?, Client::connect(self.host.address())?);
+        let broker = self.stock_broker()?;
+        let host = Client::connect(self.host.address())?;
         let advertised = host.call(&versions())?.api_keys;
-        let (create, change) = ([&[0, 0, 1][..], &[0; 9]].concat(), [&[2, 7][..], &[0; 9]].concat());
+        let create = [&[0, 0, 1][..], &[0; 9]].concat();
+        let change = [&[2, 7][..], &[0; 9]].concat();
         // Each has the position of the error code in its response.
         for (api, body, place) in [
             ((38, 3), &create[..], 5),
@@ -68,7 +73,8 @@ impl Trial {
             let code = |client: &Client| {
                 anyhow::Ok(client.call_raw(api, body)?.get(place..place + 2).map(<[u8]>::to_vec))
             };
-            let (expected, found) = (code(&broker)?, code(&host)?);
+            let expected = code(&broker)?;
+            let found = code(&host)?;
             ensure!(
                 found == expected && found.as_ref().is_some_and(|code| code != &[0, 0]),
                 "{api:?}: {found:?}, not {expected:?}"

@@ -65,7 +65,8 @@ impl Trial {
             "--join",
             &bootstrap,
         ];
-        let [first, second] = [free_address()?, free_address()?];
+        let first = free_address()?;
+        let second = free_address()?;
         let refused = verbatim(&[&dry_run[..], &["--controllers", &format!("{first},{second}")]].concat())?;
         let names = |address| refused.stderr.contains(&format!("controller {address}: connecting failed"));
         ensure!(!refused.status.success() && names(first) && names(second), "{refused}");

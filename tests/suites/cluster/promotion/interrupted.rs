@@ -79,18 +79,21 @@ impl Trial {
         loses_disk: bool,
     ) -> anyhow::Result<()> {
         let copied = self.unfinished_copy(topic)?;
-        let (writer, known) = (Writer::start(self, topic), self.home.log().len());
+        let writer = Writer::start(self, topic);
+        let known = self.home.log().len();
         let address = self.host.bootstrap();
         // The command outlives the host, and waits for its return.
         let promote = || {
-            let (topic, address) = (topic.to_owned(), address.clone());
+            let topic = topic.to_owned();
+            let address = address.clone();
             thread::spawn(move || {
                 super::super::verbatim(
                     &[&["promote", &topic, "--bootstrap-server", &address], &FORCED[..]].concat(),
                 )
             })
         };
-        let (mut promotion, began) = (promote(), Instant::now());
+        let mut promotion = promote();
+        let began = Instant::now();
         while !self.host.log().get(known..).is_some_and(|new| new.contains(moment)) {
             ensure!(began.elapsed() < PATIENCE, "the host does not reach this step");
             if promotion.is_finished() {
@@ -187,7 +190,8 @@ impl Writer {
         let is_accepted = Arc::new(AtomicBool::new(false));
         let brokers: Vec<_> =
             (1..).zip(trial.kafka.addresses()).chain([(NODE, trial.host.address())]).collect();
-        let (flag, topic) = (Arc::downgrade(&is_accepted), topic.to_owned());
+        let flag = Arc::downgrade(&is_accepted);
+        let topic = topic.to_owned();
         let thread = thread::spawn(move || {
             let mut responses = Vec::new();
             while let Some(flag) = flag.upgrade() {

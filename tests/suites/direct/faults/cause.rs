@@ -88,7 +88,8 @@ impl Fault {
         } else {
             random.millis(300, 1_500)
         };
-        let (victim, delay) = (if random.below(2) == 0 { 2 } else { 3 }, random.millis(50, 300));
+        let victim = if random.below(2) == 0 { 2 } else { 3 };
+        let delay = random.millis(50, 300);
         let leaders: Vec<(String, i32)> =
             jobs.copies().into_iter().map(|(_, copy)| (copy.topic, copy.index)).collect();
         let led: Vec<(String, i32)> = match self {
@@ -199,7 +200,8 @@ fn lose_responses(target: &Target) -> anyhow::Result<()> {
 
 /// Writes a record to a partition that is being copied, and one to another partition, whose source then stays idle.
 fn write_foreign_records(scene: &Scene, jobs: &mut Jobs, random: &mut Random) -> anyhow::Result<()> {
-    let (target, mut copies) = (scene.target.kafka.addresses(), jobs.copies());
+    let target = scene.target.kafka.addresses();
+    let mut copies = jobs.copies();
     copies.sort_by_cached_key(|_| random.number());
     for is_idle in [false, true] {
         // A record among the fillers before the log start would be deleted with them.

@@ -37,7 +37,8 @@ impl Cluster {
 
     /// Returns the offsets, records and configs of the topics, and the offsets of the group.
     pub(super) fn facts(&self, phase: &str) -> anyhow::Result<BTreeSet<String>> {
-        let ([events, table], addresses) = (topics(phase), self.kafka.addresses());
+        let [events, table] = topics(phase);
+        let addresses = self.kafka.addresses();
         let mut ranges = String::new();
         for name @ (topic, index) in [(&*events, 0), (&events, 1), (&table, 0)] {
             let (start, end) =

@@ -30,7 +30,8 @@ impl SlowConsumer {
     /// Returns once the gateway has begun the first response.
     pub(super) fn start(site: &Site) -> anyhow::Result<Self> {
         site.active().run(&format!("write {TOPIC} 0 {RECORDS} {RECORD_BYTES}"))?;
-        let (mut wire, (brake, braked)) = (raw::connect(&site.gateways[1])?, mpsc::channel());
+        let mut wire = raw::connect(&site.gateways[1])?;
+        let (brake, braked) = mpsc::channel();
         ask(&mut wire)?;
         let first = length(&mut wire)?;
         ensure!(first > RECORDS * RECORD_BYTES, "the response has only {first} bytes");

@@ -18,7 +18,9 @@ pub(super) struct Api {
 impl Api {
     /// Starts both in a folder. The default namespace admits only restricted pods.
     pub(super) fn start(folder: &Path) -> anyhow::Result<Self> {
-        let (clients, peers, port) = (free_address()?, free_address()?, free_address()?.port());
+        let clients = free_address()?;
+        let peers = free_address()?;
+        let port = free_address()?.port();
         run::run(shell("openssl genrsa -out accounts.key")?.current_dir(folder), b"")?.success()?;
         fs::write(folder.join("tokens"), "token,admin,1,system:masters\n")?;
         let start = |name: &str, options: String| {

@@ -30,14 +30,13 @@ impl<'a> Pod<'a> {
     /// Lets the API server admit a pod of this object, and prepares its volumes.
     pub(super) fn of(api: &Api, image: &'a Image, object: &str, port: u16) -> anyhow::Result<Self> {
         let spec = api.get(object)?.pointer("/spec/template/spec").context("no template")?.clone();
-        let (volumes, pod) = (
-            TempDir::new()?,
-            json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "one" }, "spec": spec }),
-        );
+        let volumes = TempDir::new()?;
+        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "one" }, "spec": spec });
         let file = volumes.path().join("pod.json");
         fs::write(&file, pod.to_string())?;
         api.run(&format!("kubectl create --dry-run=server -f {}", file.display()))?.success()?;
-        let (own, metrics) = (regex::Regex::new(r"\b9192\b")?, free_address()?.to_string());
+        let own = regex::Regex::new(r"\b9192\b")?;
+        let metrics = free_address()?.to_string();
         let spec = spec.to_string().replace("0.0.0.0", "127.0.0.1").replace("127.0.0.1:9644", &metrics);
         let pod =
             Self { image, spec: serde_json::from_str(&own.replace_all(&spec, port.to_string()))?, volumes };
@@ -59,8 +58,8 @@ impl<'a> Pod<'a> {
                 Some("configMap") => ("configmap", "/configMap/name", "/configMap/defaultMode", "cat"),
                 _ => continue,
             };
-            let (object, mode) =
-                (api.get(&format!("{kind}/{}", text(volume, name)?))?, text(volume, mode)?.parse::<u32>()?);
+            let object = api.get(&format!("{kind}/{}", text(volume, name)?))?;
+            let mode = text(volume, mode)?.parse::<u32>()?;
             script += &format!("mkdir ..{generation}\n");
             for (key, value) in object.get("data").and_then(Value::as_object).into_iter().flatten() {
                 let file = format!("..{generation}/{key}");
@@ -88,16 +87,16 @@ impl<'a> Pod<'a> {
 
     /// Returns a command in the container's files, with its user and variables.
     pub(super) fn exec(&self, words: &[String]) -> anyhow::Result<Command> {
-        let (root, container) =
-            (&self.image.root, self.spec.pointer("/containers/0").context("no container")?);
+        let root = &self.image.root;
+        let container = self.spec.pointer("/containers/0").context("no container")?;
         ensure!(text(container, "/securityContext/readOnlyRootFilesystem")? == "true");
         let mut script = format!(
             "root={}; mount --bind $root $root; mount -t proc proc $root/proc; mount --bind /dev $root/dev\n",
             root.display()
         );
         for mount in list(container, "/volumeMounts") {
-            let (path, mode) =
-                (text(mount, "/mountPath")?, if mount.get("readOnly").is_some() { "ro" } else { "rw" });
+            let path = text(mount, "/mountPath")?;
+            let mode = if mount.get("readOnly").is_some() { "ro" } else { "rw" };
             fs::create_dir_all(root.join(path.trim_start_matches('/')))?;
             let source: PathBuf = self.volumes.path().join(text(mount, "/name")?);
             script += &format!("mount --bind -o {mode} {} $root{path}\n", source.display());

@@ -39,7 +39,8 @@ impl Judge {
         applications: &BTreeMap<String, Application>,
         errors: &[String],
     ) -> anyhow::Result<Verdict> {
-        let (mut places, mut verdict) = (Places::new(), Verdict::default());
+        let mut places = Places::new();
+        let mut verdict = Verdict::default();
         for Stored { key, offset, value } in input {
             places.insert((*key, value), (*offset, serde_json::from_str::<Sent>(value)?.id));
         }
@@ -83,7 +84,8 @@ impl Account {
         application: &Application,
         places: &Places<'_>,
     ) -> anyhow::Result<BTreeMap<Anomaly, Vec<String>>> {
-        let (mut found, is_producer) = (BTreeMap::<_, Vec<_>>::new(), application.is_producer());
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        let is_producer = application.is_producer();
         let mut note = |anomaly, partition, offset| {
             found.entry(anomaly).or_default().push(format!("{offset} of partition {partition}"));
         };

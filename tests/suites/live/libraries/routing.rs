@@ -95,15 +95,17 @@ pub(super) fn a_large_fetch_has_no_epochs(site: &Plain) -> anyhow::Result<()> {
 /// Does what a producer does that learns of the new leader while its writes are in flight.
 fn no_write_overtakes(site: &Plain) -> anyhow::Result<()> {
     let (leader, other) = leader_and_other(site, 0)?;
-    let (stale, fresh) = (&mut connect(site, other)?, &mut connect(site, leader)?);
-    let (request, offset) = (produce(TOPIC, &["next"])?, |response: ProduceResponse| {
+    let stale = &mut connect(site, other)?;
+    let fresh = &mut connect(site, leader)?;
+    let request = produce(TOPIC, &["next"])?;
+    let offset = |response: ProduceResponse| {
         response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses)
             .map(|one| one.base_offset)
             .next()
-    });
+    };
     fresh.call(9, &request)?;
     // A gateway can order only the writes that it has received. The first response must show that it has all of them.
     let ids = stale.send_together(9, &request, IN_FLIGHT)?;
@@ -155,7 +157,8 @@ fn elect(site: &Plain, index: i32) -> anyhow::Result<i32> {
 pub(super) fn a_former_leader_gets_no_unacknowledged_write(site: &Plain) -> anyhow::Result<()> {
     // The gateway already knows that the first partition has lost its leader, but nothing has told it about the second.
     for (partition, broker) in [(0, leader_and_other(site, 0)?.1), (1, elect(site, 1)?)] {
-        let (wire, direct) = (&mut connect(site, broker)?, &mut Client::new(first_broker(site)?, ""));
+        let wire = &mut connect(site, broker)?;
+        let direct = &mut Client::new(first_broker(site)?, "");
         let before = direct.offset(TOPIC, partition, LATEST)?;
         let batch = topics::records(BatchBuilder::new(0), "unacknowledged", 1)?;
         wire.send(9, &topics::produce(TOPIC, partition, 0, batch)?)?;
@@ -168,7 +171,8 @@ pub(super) fn a_former_leader_gets_no_unacknowledged_write(site: &Plain) -> anyh
 
 /// Fetches after an election. As a follower, the former leader would answer a fetch without an epoch.
 pub(super) fn a_former_leader_gets_no_fetch(site: &Plain) -> anyhow::Result<()> {
-    let (wire, mut errors) = (&mut connect(site, elect(site, 0)?)?, Vec::new());
+    let wire = &mut connect(site, elect(site, 0)?)?;
+    let mut errors = Vec::new();
     wait_for("fetch at the new leader", PATIENCE, || {
         let fetched = wire.call(12, &fetch(TOPIC).with_max_wait_ms(0))?;
         let code =

@@ -14,7 +14,8 @@ use verbatim_tests::{BesideLog as _, wait_for, workspace};
 fn each_host_applies_the_patterns_to_the_copies_that_it_creates() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::start_with(1, LIVELY)? else { return Ok(()) };
     let home = |node| anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]));
-    let (folder, homes) = (Folder::new()?, [home("100")?, home("101")?]);
+    let folder = Folder::new()?;
+    let homes = [home("100")?, home("101")?];
     std::fs::copy(workspace().join("tests/modules/kept/has-id.wasm"), folder.0.path().join("id.wasm"))?;
     let first = joined(&homes[0], &folder)?;
     let place = Place {
@@ -42,8 +43,9 @@ fn each_host_applies_the_patterns_to_the_copies_that_it_creates() -> anyhow::Res
 /// Creates a copy, and checks the first verdict on a record without an id.
 fn new_copy_answers(host: &Host, topic: &str, expected: i16) -> anyhow::Result<()> {
     host.create_topic(topic, 1, &[EXACT])?;
-    let (client, tag, records) =
-        (Client::connect(host.address())?, order((0, -1), (0, 1), 1), batch(0, 1, &["v"])?);
+    let client = Client::connect(host.address())?;
+    let tag = order((0, -1), (0, 1), 1);
+    let records = batch(0, 1, &["v"])?;
     let verdict = || {
         Ok(Some(client.produce((topic, 0), Some(&tag), &records)?.error_code)
             .filter(|code| [0, INVALID_RECORD].contains(code)))

@@ -14,9 +14,10 @@ use verbatim_tests::kafka::{Kafka, STEADY};
 #[test]
 fn gateways_judge_the_first_record_of_a_new_topic() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::start_with(1, STEADY)? else { return Ok(()) };
-    let (folder, direct) = (Folder::new()?, Client::connect(kafka.bootstrap().parse()?)?);
-    let (first, mut second) =
-        (Gateway::start(&kafka.bootstrap(), &[])?, Gateway::start_fixed(&kafka.bootstrap(), &[])?);
+    let folder = Folder::new()?;
+    let direct = Client::connect(kafka.bootstrap().parse()?)?;
+    let first = Gateway::start(&kafka.bootstrap(), &[])?;
+    let mut second = Gateway::start_fixed(&kafka.bootstrap(), &[])?;
     let option = format!("--gateway {}", first.address().port());
     let place = Place { folder: &folder, option, broker: second.broker(1)? };
     place.covers_new_topics().beside("the gateway", || second.log())?;

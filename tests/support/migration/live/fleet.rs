@@ -90,15 +90,22 @@ impl Application {
 impl Fleet {
     /// Creates the topics, and starts an instance for each of these roles, which spaces separate. Waits until all work.
     pub fn start(site: &Site, pace: Pace, roles: &[(Family, &'static str)]) -> anyhow::Result<Self> {
-        let (Pace { partitions, interval_ms }, folder) = (pace, site.clusters.folder());
+        let Pace { partitions, interval_ms } = pace;
+        let folder = site.clusters.folder();
         let create = |topic: &str| site.active().run(&format!("create {topic} {partitions} -1"));
         create(INPUT)?;
-        let ((sender, lines), bootstrap) = (mpsc::channel(), site.bootstrap.clone());
-        let (applications, errors, notices, started, processes) = Default::default();
+        let (sender, lines) = mpsc::channel();
+        let bootstrap = site.bootstrap.clone();
+        let applications = Default::default();
+        let errors = Default::default();
+        let notices = Default::default();
+        let started = Default::default();
+        let processes = Default::default();
         let mut fleet =
             Self { applications, errors, notices, bootstrap, partitions, started, processes, lines };
         for &(family, roles) in roles {
-            let (mut command, sender) = (family.command()?, sender.clone());
+            let mut command = family.command()?;
+            let sender = sender.clone();
             command.args([INPUT, &partitions.to_string(), &interval_ms.to_string()]).current_dir(folder);
             command
                 .envs(site.variables.clone())
@@ -110,7 +117,9 @@ impl Fleet {
             });
             fleet.processes.insert(family, child);
             for role in BTreeSet::from_iter(roles.split(' ')) {
-                let (records, assignments, instances) = Default::default();
+                let records = Default::default();
+                let assignments = Default::default();
+                let instances = Default::default();
                 let application = Application { family, role, records, assignments, instances };
                 application.has_output().then(|| create(&Self::name(family, role))).transpose()?;
                 fleet.applications.insert(Self::name(family, role), application);
@@ -143,7 +152,8 @@ impl Fleet {
         let instance = format!("{name}.{}", self.started);
         let application = self.application(name)?;
         application.instances.insert(instance.clone(), false);
-        let (family, role) = (application.family, application.role);
+        let family = application.family;
+        let role = application.role;
         self.send(family, &format!("{instance} {role} {name} {}", self.bootstrap))?;
         Ok(instance)
     }
@@ -173,7 +183,8 @@ impl Fleet {
 
     /// Waits until each running application has seen a record in each partition that was not yet acknowledged at this call.
     pub fn wait_for_progress(&mut self) -> anyhow::Result<()> {
-        let (since, partitions) = (Instant::now(), self.partitions);
+        let since = Instant::now();
+        let partitions = self.partitions;
         let has_all = |one: &Application, is_new: &dyn Fn(&Seen) -> bool| {
             let new = one.records.iter().rev().take_while(|seen| seen.at > since).filter(|seen| is_new(seen));
             one.instances.is_empty()

@@ -60,8 +60,8 @@ impl Pipeline {
         command.args(arguments.split(' ')).envs(tls.iter().cloned()).current_dir(folder);
         command.stderr(File::create(folder.join(format!("{prefix}pipeline.log")))?);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (output, (sender, lines)) =
-            (BufReader::new(child.stdout.take().context("no output")?), mpsc::channel());
+        let output = BufReader::new(child.stdout.take().context("no output")?);
+        let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
             output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
@@ -116,7 +116,8 @@ impl Pipeline {
             match line.split_once(' ') {
                 Some(("read", record)) => self.read.push(record.to_owned()),
                 Some(("sent", ms)) => {
-                    (self.sent, self.longest_ms) = (self.sent + 1, self.longest_ms.max(ms.parse()?))
+                    self.sent = self.sent + 1;
+                    self.longest_ms = self.longest_ms.max(ms.parse()?);
                 }
                 Some(("ended", _)) => self.has_ended = true,
                 _ => bail!("{line}"),

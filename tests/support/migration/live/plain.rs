@@ -143,7 +143,8 @@ impl Plain {
 
     /// Returns the command of [`Self::migrate`].
     pub fn command(&self, options: &str) -> anyhow::Result<Command> {
-        let (mut command, [source, target]) = (Command::new(programs::verbatim()?), &self.addresses);
+        let mut command = Command::new(programs::verbatim()?);
+        let [source, target] = &self.addresses;
         command.args([
             "migrate", "--direct", "--live", "--source", source, "--target", target, "--topics", ".*",
         ]);

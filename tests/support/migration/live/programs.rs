@@ -67,8 +67,10 @@ fn libraries() -> PathBuf {
 }
 
 fn compile() -> anyhow::Result<PathBuf> {
-    let (folder, sources) = (programs::profile_folder()?.join("live"), workspace().join("tests/tools"));
-    let (mut javac, mut go) = (Command::new("javac"), Command::new("go"));
+    let folder = programs::profile_folder()?.join("live");
+    let sources = workspace().join("tests/tools");
+    let mut javac = Command::new("javac");
+    let mut go = Command::new("go");
     javac.args([
         "-J-XX:TieredStopAtLevel=1",
         "-J-XX:+UseSerialGC",

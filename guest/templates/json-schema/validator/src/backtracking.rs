@@ -26,7 +26,8 @@ pub(crate) fn marked(pattern: &str) -> Option<Hir> {
 
 /// Returns a pattern with the same meaning, in which backtracking counts repeated classes. An automaton needs a copy for each time.
 pub fn counted(pattern: &str) -> String {
-    let (mut rest, mut out) = (pieces(pattern, Dialect::Java).peekable(), String::new());
+    let mut rest = pieces(pattern, Dialect::Java).peekable();
+    let mut out = String::new();
     while let Some(piece) = rest.next() {
         let is_class = ["[", ".", r"\p", r"\P", r"\S", r"\w"].iter().any(|start| piece.starts_with(start));
         if is_class && rest.peek().is_some_and(|next| next.starts_with('{')) {

@@ -14,9 +14,12 @@ const CLASSES: [(&str, &str); 5] = [
 /// Returns the rewritten pattern, if it has any such syntax.
 pub(crate) fn translated(pattern: &str) -> Option<String> {
     let all: Vec<String> = pieces(pattern, Dialect::Java).collect();
-    let (mut rest, mut out) = (all.as_slice(), String::new());
+    let mut rest = all.as_slice();
+    let mut out = String::new();
     // Flags last until their group ends, so they become a group in each of its remaining alternatives.
-    let (mut flags, mut outer, mut dot_is_all) = (Vec::new(), Vec::new(), false);
+    let mut flags = Vec::new();
+    let mut outer = Vec::new();
+    let mut dot_is_all = false;
     while let Some(piece) = rest.split_off_first() {
         match piece.as_str() {
             "(" => match take_flags(&mut rest).filter(|_| flags.len() < 8) {

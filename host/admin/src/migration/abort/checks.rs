@@ -159,7 +159,8 @@ pub(super) async fn check_sources(
 
 /// Waits until no mirror writes to these direct copies.
 pub(super) async fn await_mirrors(target: &Client, topics: &[&str]) -> anyhow::Result<()> {
-    let (promoter, begun) = (target.copies.promoter(), Instant::now());
+    let promoter = target.copies.promoter();
+    let begun = Instant::now();
     while !topics.is_empty() {
         let roles = target.with_address(promoter.roles(topics).await)?;
         if !roles.values().any(|role| matches!(role, DirectRole::Copy(copy) if copy.is_observed)) {

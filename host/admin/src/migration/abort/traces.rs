@@ -43,7 +43,8 @@ impl CachedPermit {
 impl Permit for CachedPermit {
     fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async {
-            let (mut checked, begun) = (self.checked.lock().await, Instant::now());
+            let mut checked = self.checked.lock().await;
+            let begun = Instant::now();
             if checked.is_none_or(|at| at.elapsed() > RECENT) {
                 self.found.check().await?;
                 *checked = (begun.elapsed() < CHECK_MAX).then(Instant::now);
@@ -105,7 +106,8 @@ pub(super) async fn delete_groups(
 /// Deletes ACLs and quotas. If another migration has begun by then, it may need them, so they are restored.
 pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> anyhow::Result<()> {
     let target = &found.clusters.target;
-    let (mut acls, mut quotas) = (Vec::new(), Vec::new());
+    let mut acls = Vec::new();
+    let mut quotas = Vec::new();
     if !additions.acls.is_empty() {
         acls.extend(&target.with_address(target.cluster.acls().await)? & &additions.acls);
     }

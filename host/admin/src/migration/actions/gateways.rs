@@ -53,7 +53,8 @@ impl Actions<'_> {
         mirror: Option<Arc<Mirror>>,
         look: impl Future<Output = anyhow::Result<LastLook>>,
     ) -> anyhow::Result<Outcome> {
-        let (cut_over, mirror) = (self.cut_over()?, mirror.context("no mirror runs")?);
+        let cut_over = self.cut_over()?;
+        let mirror = mirror.context("no mirror runs")?;
         let handed_over = async {
             let ends = self.source_ends(&scope.topics).await?;
             cut_over.hand_over(&scope).await.map(|()| ends)
@@ -62,13 +63,16 @@ impl Actions<'_> {
         let of_wave = waves::offsets::copy(config, clusters, cut_over, &scope.topics);
         let ((), held, look, of_wave) =
             tokio::join!(biased; mirror.copy_offsets(), handed_over, look, of_wave);
-        let (held, look, ()) = (held?, look?, of_wave?);
+        let held = held?;
+        let look = look?;
+        let () = of_wave?;
         Ok(is_unchanged(&held, &look.ends)
             .map_or_else(Outcome::Blocked, |()| Outcome::Looked(Arc::new(look))))
     }
 
     async fn source_ends(&self, topics: &BTreeSet<String>) -> anyhow::Result<Ends> {
-        let (source, names) = (&self.migration.clusters.source, Vec::from_iter(topics.clone()));
+        let source = &self.migration.clusters.source;
+        let names = Vec::from_iter(topics.clone());
         let listed = source.with_address(source.cluster.topics(Topics::Named(&names)).await)?;
         source.with_address(ends(&source.cluster, &listed).await)
     }

@@ -24,7 +24,8 @@ pub(super) async fn explain(cause: Cause, Clusters { source, target }: &Clusters
 }
 
 async fn silent(config: &ClusterConfig) -> Vec<String> {
-    let (mut known, mut silent) = (BTreeSet::from_iter(config.bootstrap.clone()), Vec::new());
+    let mut known = BTreeSet::from_iter(config.bootstrap.clone());
+    let mut silent = Vec::new();
     let mut due = Vec::from_iter(known.clone());
     // The second round asks the brokers that the first has named.
     for _ in 0..2 {

@@ -21,14 +21,16 @@ pub(super) async fn check(
     roles: &Roles,
     plan: &mut Plan,
 ) -> anyhow::Result<()> {
-    let (source, patterns) = (&clusters.source, &config.mirror.groups);
+    let source = &clusters.source;
+    let patterns = &config.mirror.groups;
     // Groups that are not selected may be hidden from this user.
     let all = match groups::read(&source.cluster, &[Regex::new(".*")?], false).await {
         Ok(all) => all,
         Err(_) => source.with_address(groups::read(&source.cluster, patterns, false).await)?,
     };
     let selected = Selection::new(patterns, &[]).select(all.keys().map(|id| (id.as_str(), false))).topics;
-    let (names, pending) = (plan.names(), BTreeSet::from_iter(plan.pending()));
+    let names = plan.names();
+    let pending = BTreeSet::from_iter(plan.pending());
     let readers = all
         .iter()
         .filter(|(id, group)| !id.starts_with(RECEIPT_PREFIX) && group.reads(|topic| names.contains(topic)));
@@ -62,7 +64,8 @@ pub(super) async fn check(
         plan.notes.push(text);
     }
     plan.has_running_groups = all.iter().any(|(id, group)| group.has_members && selected.contains(id));
-    (plan.groups, plan.other_groups) = (groups, others);
+    plan.groups = groups;
+    plan.other_groups = others;
     Ok(())
 }
 

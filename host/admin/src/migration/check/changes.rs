@@ -64,7 +64,9 @@ pub(super) fn add_existing(topics: &[PlannedTopic], plan: &mut Plan) {
                 .map_or_else(|| format!("remove {name} from"), |value| format!("set {name}={value} for"));
             same.entry(text).or_default().push(&topic.topic);
         }
-        let (name, had, gets) = (&topic.topic, copy.partitions, topic.partitions.len());
+        let name = &topic.topic;
+        let had = copy.partitions;
+        let gets = topic.partitions.len();
         if had < gets {
             plan.change_target(
                 ChangeKind::Topic,

@@ -12,7 +12,8 @@ pub(super) const SWAPPED: &str = "check whether --source and --target are swappe
 
 pub(super) fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) {
     check_patterns(config, roles, plan);
-    let (from, to) = (plan.source.clone(), plan.target.clone());
+    let from = plan.source.clone();
+    let to = plan.target.clone();
     if config.is_back && !plan.topics.is_empty() && plan.with(&MOVED).len() == plan.topics.len() {
         let text = format!(
             "nothing returns, because {} has moved from {from} to {to} already; {SWAPPED}: with --back, --source still names the old cluster",

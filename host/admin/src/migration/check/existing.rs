@@ -48,8 +48,10 @@ pub(super) async fn steps(
     logs: &ByTopic,
     plan: &mut Plan,
 ) -> Vec<Step> {
-    let (source, target) = (clusters.source.cluster.config(), clusters.target.cluster.config());
-    let (back, forward) = (Finder::new(target, source), Finder::new(source, target));
+    let source = clusters.source.cluster.config();
+    let target = clusters.target.cluster.config();
+    let back = Finder::new(target, source);
+    let forward = Finder::new(source, target);
     if !config.replace.is_empty() {
         let existing: Vec<_> = roles.topics.iter().filter_map(|topic| topic.target.clone()).collect();
         plan.saved_ends = ends(&clusters.target.cluster, &existing).await.unwrap_or_default();
@@ -58,13 +60,17 @@ pub(super) async fn steps(
     for topic in &roles.topics {
         deciding.push(Box::pin(decide(config, clusters, Finders { back: &back, forward: &forward }, topic)));
     }
-    let (mut decided, mut topics) = (iter(deciding).buffered(COMPARING_MAX), roles.topics.iter());
+    let mut decided = iter(deciding).buffered(COMPARING_MAX);
+    let mut topics = roles.topics.iter();
     let replace = Selection::new(&config.replace, &[]);
     let replaced = replace.select(topics.clone().map(|topic| (topic.name(), false))).topics;
     let spelled = BTreeSet::from_iter(replace.names());
-    let (mut steps, mut problems, mut kept) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut problems = BTreeMap::<String, Vec<&str>>::new();
+    let mut kept = Vec::new();
     while let Some((decision, topic)) = decided.next().await.zip(topics.next()) {
-        let (name, logs) = (topic.name(), logs.get(topic.name()));
+        let name = topic.name();
+        let logs = logs.get(topic.name());
         let decision = match decision {
             // A topic that could be continued is replaced only if --replace names it literally.
             Decision::Step(Step::Continue)
@@ -181,7 +187,8 @@ async fn decide(
     Finders { back, forward }: Finders<'_>,
     topic: &Topic,
 ) -> Decision {
-    let (from, to) = (source.address(), target.address());
+    let from = source.address();
+    let to = target.address();
     let continues = config.direct().is_some_and(|direct| direct.continues_existing);
     let decided = match &topic.role {
         Role::Absent => Ok(Decision::Step(Step::Create)),

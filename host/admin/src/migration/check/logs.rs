@@ -33,8 +33,9 @@ pub(super) async fn read_of(
 ) -> anyhow::Result<ByTopic> {
     let (ours, theirs): (Vec<_>, Vec<_>) =
         topics.iter().filter_map(|topic| Some((topic.source.clone(), topic.target.clone()?))).unzip();
-    let (theirs, ours, mut all) =
-        (ranges(target, &theirs).await?, ranges(source, &ours).await?, ByTopic::new());
+    let theirs = ranges(target, &theirs).await?;
+    let ours = ranges(source, &ours).await?;
+    let mut all = ByTopic::new();
     for partition in ours.keys().chain(theirs.keys()) {
         let pair = [&ours, &theirs].map(|side| side.get(partition).cloned().unwrap_or_default());
         all.entry(partition.topic.clone()).or_default().0.insert(partition.clone(), pair.into());
@@ -95,7 +96,8 @@ impl Logs {
 
 /// Adds the records that continued topics lose or do not get.
 pub(super) fn explain(all: &ByTopic, roles: &Roles, plan: &mut Plan) {
-    let (from, to) = (plan.source.clone(), plan.target.clone());
+    let from = plan.source.clone();
+    let to = plan.target.clone();
     let continued =
         BTreeSet::from_iter(plan.with(&[Step::Continue, Step::Resume]).into_iter().map(str::to_owned));
     for (topic, logs) in continued.iter().filter_map(|name| roles.get(name).zip(all.get(name))) {

@@ -96,7 +96,8 @@ fn report(config: &MigrationConfig, found: Comparison, topics: &BTreeSet<&str>, 
             );
         }
     }
-    (plan.permissions, plan.permission_commands) = (found.differences, found.commands);
+    plan.permissions = found.differences;
+    plan.permission_commands = found.commands;
 }
 
 /// Returns true if it certainly changes who reads or writes one of these topics.
@@ -117,13 +118,14 @@ pub(super) async fn lacking(
     Clusters { source, target }: &Clusters,
     plan: &Plan,
 ) -> Vec<String> {
-    let (mirror, is_live) = (&config.mirror, config.live.is_some());
+    let mirror = &config.mirror;
+    let is_live = config.live.is_some();
     let named = Vec::from_iter(Selection::new(&mirror.topics, &mirror.exclude).names());
     let topics = |operations| {
         plan.names().into_iter().chain(named.iter().map(String::as_str)).map(move |name| (name, operations))
     };
-    let (groups, gateways) =
-        (|| plan.groups.iter().map(String::as_str), is_live.then_some((GATEWAYS_TOPIC, ON_OWN_TOPICS)));
+    let groups = || plan.groups.iter().map(String::as_str);
+    let gateways = is_live.then_some((GATEWAYS_TOPIC, ON_OWN_TOPICS));
     let chosen = |all: [(bool, Operation); 3]| {
         all.into_iter().filter_map(|(is_needed, one)| is_needed.then_some(one)).collect()
     };

@@ -20,7 +20,8 @@ pub(super) async fn check(
     plan: &mut Plan,
 ) -> BTreeSet<Acl> {
     let both = (&clusters.source.cluster, &clusters.target.cluster);
-    let (mirror, mut items) = (plan.mirror(config, &MOVED), Vec::new());
+    let mirror = plan.mirror(config, &MOVED);
+    let mut items = Vec::new();
     let moved = BTreeSet::from_iter(plan.with(&MOVED));
     let others = roles.names(|topic| !moved.contains(topic.name()));
     // The ACLs of a standby include its protection.
@@ -64,7 +65,8 @@ pub(super) async fn check_wave(
     let (items, additions) =
         Inspector::security(whole, (&source.cluster, &target.cluster), &topics, true).await;
     let mut with_quotas = whole.clone();
-    (with_quotas.acls, with_quotas.quotas) = (false, true);
+    with_quotas.acls = false;
+    with_quotas.quotas = true;
     if !whole.quotas
         && !Inspector::security(&with_quotas, (&source.cluster, &target.cluster), &topics, true)
             .await

@@ -53,7 +53,8 @@ pub(super) async fn check(
             Some(own.into_iter().map(str::to_owned).chain(movement.topics.iter().cloned()).collect());
         security::check_wave(whole, clusters, plan).await;
     }
-    let (topics, acls) = (&movement.staying_topics | &movement.topics, plan.additions.acls.clone());
+    let topics = &movement.staying_topics | &movement.topics;
+    let acls = plan.additions.acls.clone();
     permissions::compare(config, clusters, (&roles, &topics), &acls, plan).await;
     Ok(())
 }

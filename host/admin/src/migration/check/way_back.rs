@@ -16,7 +16,8 @@ pub(super) async fn check(
     Clusters { source, .. }: &Clusters,
     plan: &mut Plan,
 ) -> anyhow::Result<()> {
-    let (from, has_pending) = (source.address(), !plan.pending().is_empty());
+    let from = source.address();
+    let has_pending = !plan.pending().is_empty();
     if !config.accepts_standby {
         // The user of the source may only need to read, so nothing but its version is asked.
         let broker =

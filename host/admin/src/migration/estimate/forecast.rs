@@ -177,8 +177,10 @@ mod tests {
 
     /// Does the same if the broker is busy for this part of each partition's time.
     fn with_work(partitions: i32, per_second: f64, work: Duration) -> Forecast {
-        let (mut effort, mut one) = (Effort::default(), PartitionEffort::default());
-        (one.gaps, one.per_offset) = (Duration::from_secs(60), Duration::from_millis(6));
+        let mut effort = Effort::default();
+        let mut one = PartitionEffort::default();
+        one.gaps = Duration::from_secs(60);
+        one.per_offset = Duration::from_millis(6);
         one.gaps_work = work;
         let workloads = Vec::from_iter(
             (0..partitions).map(|index| Workload { offsets_per_second: per_second * 10.0, ..idle(index) }),

@@ -54,7 +54,8 @@ pub(super) async fn check(
 
 /// Returns the free space of all brokers except this one, if all report it.
 async fn free_bytes(cluster: &Cluster, except: Option<i32>) -> Option<u64> {
-    let (request, mut free) = (DescribeLogDirsRequest::default().with_topics(Some(Vec::new())), 0_u64);
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let mut free = 0_u64;
     for broker in cluster.brokers().await.ok()?.into_iter().filter(|broker| Some(broker.id) != except) {
         let response =
             cluster.call_broker(broker.id, "DescribeLogDirs", WITH_SPACE, &request, |_| 0).await.ok()?;

@@ -90,7 +90,8 @@ impl Sample {
                 Some((&partition.topic, fetched.batches, fetched.next.offset.abs_diff(*from)))
             });
         }
-        let (begun, mut sample) = (Instant::now(), Self::default());
+        let begun = Instant::now();
+        let mut sample = Self::default();
         for (topic, batches, offsets) in join_all(reads).await.into_iter().flatten() {
             sample
                 .offset_bytes
@@ -113,7 +114,8 @@ impl Sample {
 
     /// Returns the seconds in which one core decompresses a byte and compresses it again, as merging batches does.
     fn recoding(&self) -> f64 {
-        let (begun, mut bytes) = (Instant::now(), 1_usize);
+        let begun = Instant::now();
+        let mut bytes = 1_usize;
         let all = self.responses.iter().flat_map(|response| frames(response));
         for frame in all.take_while(|_| begun.elapsed() < RECODING) {
             let (Some(header), Some(payload)) = (frame.header(), frame.bytes().get(HEADER_LEN..)) else {
@@ -136,7 +138,8 @@ impl Speeds {
         sample: &Sample,
         plan: &Plan,
     ) -> Self {
-        let (source, target) = (&clusters.source.cluster, &clusters.target.cluster);
+        let source = &clusters.source.cluster;
+        let target = &clusters.target.cluster;
         let (to_source, to_target) = tokio::join!(round_trip(source), round_trip(target));
         let nodes = Vec::from_iter(target.brokers().await.into_iter().flatten().map(|broker| broker.id));
         let mut speeds = Self {

@@ -37,7 +37,8 @@ impl Moved<'_> {
             let lost = lost(copied, &Inspector::followed(ours), &Inspector::followed(theirs));
             late.extend(lost.iter().map(|config| format!("{config} of {topic}")));
         }
-        let (from, to) = (source.address(), target.address());
+        let from = source.address();
+        let to = target.address();
         if late.is_empty() && lacking.is_none() {
             let recorded = self.topics.iter().filter(|topic| recorded(topic).is_some());
             let removals = recorded.map(|topic| (topic.name().to_owned(), None)).collect();
@@ -57,10 +58,8 @@ impl Moved<'_> {
         else {
             return Ok(None);
         };
-        let (ours, theirs) = (
-            source.with_address(source.cluster.acls().await)?,
-            target.with_address(target.cluster.acls().await)?,
-        );
+        let ours = source.with_address(source.cluster.acls().await)?;
+        let theirs = target.with_address(target.cluster.acls().await)?;
         Ok(before
             .difference(&ours)
             .find(|acl| theirs.contains(acl))
@@ -74,7 +73,8 @@ impl Moved<'_> {
             .topics
             .iter()
             .filter(|topic| !matches!(topic.role, Role::SourceIsCopy(_)) && self.copied(topic).is_none());
-        let (names, mut different) = (Vec::from_iter(others.map(|topic| topic.name())), Vec::new());
+        let names = Vec::from_iter(others.map(|topic| topic.name()));
+        let mut different = Vec::new();
         let (ours, theirs) =
             tokio::try_join!(settings(source, &names), settings(target, &names)).unwrap_or_default();
         for ((topic, ours), theirs) in ours.iter().zip(theirs.values()) {

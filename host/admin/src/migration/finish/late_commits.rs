@@ -20,7 +20,8 @@ impl Moved<'_> {
         mandate: &Mandate,
         report: &mut Report,
     ) -> anyhow::Result<()> {
-        let (Clusters { source, target }, patterns) = (self.clusters, &self.config.mirror.groups);
+        let Clusters { source, target } = self.clusters;
+        let patterns = &self.config.mirror.groups;
         let theirs = target.with_address(groups::read(&target.cluster, patterns, true).await)?;
         let mut ours = source.with_address(groups::read(&source.cluster, patterns, false).await)?;
         let topics: BTreeSet<&str> = self.topics.iter().map(|topic| topic.name()).collect();
@@ -30,8 +31,9 @@ impl Moved<'_> {
             true => target.with_address(groups::read(&target.cluster, patterns, false).await)?,
             false => Groups::new(),
         };
-        let (cluster, mut active, mut behind) =
-            (target.cluster.with_permit(mandate.clone()), Vec::new(), Vec::new());
+        let cluster = target.cluster.with_permit(mandate.clone());
+        let mut active = Vec::new();
+        let mut behind = Vec::new();
         for (id, group) in &ours {
             let mut late = self.late(id, &group.offsets, &theirs);
             let reached = offsets(&mirrored, id);
@@ -54,7 +56,8 @@ impl Moved<'_> {
             }
             report.groups.push(id.clone());
         }
-        let (from, to) = (source.address(), target.address());
+        let from = source.address();
+        let to = target.address();
         let ahead = Vec::from_iter(
             ours.keys().filter(|id| self.promoted.is_none() && is_unexplained(id, &ours, &theirs)),
         );
@@ -75,7 +78,8 @@ impl Moved<'_> {
 
     /// Returns those of these commits that the target has not got, each with its present offset there or -1.
     fn late(&self, id: &str, commits: &[GroupOffset], theirs: &Groups) -> Vec<(i64, GroupOffset)> {
-        let (present, receipts) = (offsets(theirs, id), offsets(theirs, &format!("{RECEIPT_PREFIX}{id}")));
+        let present = offsets(theirs, id);
+        let receipts = offsets(theirs, &format!("{RECEIPT_PREFIX}{id}"));
         let copied = self.promoted.map(|promoted| offsets(&promoted.source.groups, id)).unwrap_or_default();
         let late = commits.iter().filter_map(|one| {
             let present = present.get(&one.partition).copied().unwrap_or(-1);
@@ -91,6 +95,7 @@ impl Moved<'_> {
 
 /// Returns true if a group is ahead at the target, and no receipt shows that it began at a copied offset.
 fn is_unexplained(id: &str, ours: &Groups, theirs: &Groups) -> bool {
-    let (present, receipts) = (offsets(theirs, id), offsets(theirs, &format!("{RECEIPT_PREFIX}{id}")));
+    let present = offsets(theirs, id);
+    let receipts = offsets(theirs, &format!("{RECEIPT_PREFIX}{id}"));
     offsets(ours, id).iter().any(|(of, offset)| present.get(of) > Some(offset) && !receipts.contains_key(of))
 }

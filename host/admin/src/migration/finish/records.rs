@@ -20,11 +20,10 @@ impl Moved<'_> {
         let Clusters { source, target } = self.clusters;
         let listed: Vec<TopicInfo> = self.topics.iter().map(|topic| topic.source.clone()).collect();
         let now = source.with_address(ends(&source.cluster, &listed).await)?;
-        let (current, reached) = (
-            by_topic(&now),
-            self.promoted.map(|promoted| by_topic(&promoted.source.ends)).unwrap_or_default(),
-        );
-        let (mut stranded, mut narrow) = (Vec::new(), Vec::new());
+        let current = by_topic(&now);
+        let reached = self.promoted.map(|promoted| by_topic(&promoted.source.ends)).unwrap_or_default();
+        let mut stranded = Vec::new();
+        let mut narrow = Vec::new();
         for topic in self.topics.iter().filter(|topic| !matches!(topic.role, Role::SourceIsCopy(_))) {
             let (name, Some(copy)) = (topic.name(), &topic.target) else { continue };
             let Some(ends) = current.get(name) else { continue };
@@ -43,7 +42,8 @@ impl Moved<'_> {
         report.problems.extend((!narrow.is_empty()).then(|| format!(
             "{} has got more partitions at {} after the cut-over; add them at {} with kafka-topics.sh --alter", all_of(&narrow), source.address(), target.address()
         )));
-        let (from, to) = (source.address(), target.address());
+        let from = source.address();
+        let to = target.address();
         let caution = match self.config.live {
             Some(_) => {
                 " (remove the records of the gateways' clients from the file first: they were not acknowledged, and have been sent again)"
@@ -92,8 +92,8 @@ impl Moved<'_> {
         let mut moved: BTreeMap<_, _> = ends.into_iter().map(new).collect();
         for one in self.promoted.iter().flat_map(|promoted| &promoted.snapshot.partitions) {
             if let Some(topic) = moved.get_mut(&one.topic) {
-                (topic.records, topic.bytes) =
-                    (topic.records.saturating_add(one.records), topic.bytes.saturating_add(one.bytes));
+                topic.records = topic.records.saturating_add(one.records);
+                topic.bytes = topic.bytes.saturating_add(one.bytes);
             }
         }
         moved.into_values().collect()

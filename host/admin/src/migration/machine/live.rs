@@ -46,7 +46,8 @@ impl Machine {
         } else if facts.are_behind(&ends) {
             return (State::CatchingUp(ends, since), None);
         }
-        let (took, hold) = (facts.now.saturating_duration_since(since), facts.hold.limit);
+        let took = facts.now.saturating_duration_since(since);
+        let hold = facts.hold.limit;
         let is_no_faster = self.catch_ups.last.replace(took).is_some_and(|last| took >= last);
         self.catch_ups.too_slow += u32::from(took > hold);
         if took <= hold / HOLD_PARTS || is_no_faster && took <= hold {

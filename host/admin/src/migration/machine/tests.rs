@@ -19,10 +19,12 @@ fn after(
 ) -> (Machine, Option<Action>) {
     let (mut machine, _) =
         Machine::start(Route { has_pending: true, is_direct, fences: true, ..Route::default() });
-    (machine.state, machine.begun) = (state, Some(Instant::now()));
+    machine.state = state;
+    machine.begun = Some(Instant::now());
     let (snapshot, inventory, topics, groups, verified, target, lag, foreseen) = &Default::default();
-    let (now, others, quiet) =
-        (Instant::now(), Default::default(), QuietPolicy { chosen: None, is_fenced: true });
+    let now = Instant::now();
+    let others = Default::default();
+    let quiet = QuietPolicy { chosen: None, is_fenced: true };
     let facts = Facts {
         now,
         is_confirmed: true,

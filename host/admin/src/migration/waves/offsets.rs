@@ -20,7 +20,8 @@ pub(in crate::migration) async fn copy(
     moving: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     let Some(part) = &config.part else { return Ok(()) };
-    let (Clusters { source, target }, ids) = (clusters, cut_over.groups());
+    let Clusters { source, target } = clusters;
+    let ids = cut_over.groups();
     let own = patterns(ids.iter().map(String::as_str));
     let owned = Vec::from_iter(part.movement.target_topics.iter().cloned());
     let (ours, theirs, listed) = tokio::join!(
@@ -28,12 +29,11 @@ pub(in crate::migration) async fn copy(
         groups::read(&target.cluster, &own, false),
         target.cluster.topics(Topics::Named(&owned))
     );
-    let (ours, theirs, listed) =
-        (source.with_address(ours)?, target.with_address(theirs)?, target.with_address(listed)?);
-    let (present, selection) = (
-        BTreeSet::from_iter(listed.into_iter().map(|topic| topic.name)),
-        Selection::new(&part.whole.topics, &part.whole.exclude),
-    );
+    let ours = source.with_address(ours)?;
+    let theirs = target.with_address(theirs)?;
+    let listed = target.with_address(listed)?;
+    let present = BTreeSet::from_iter(listed.into_iter().map(|topic| topic.name));
+    let selection = Selection::new(&part.whole.topics, &part.whole.exclude);
     let read = ours
         .values()
         .chain(theirs.values())
@@ -45,7 +45,8 @@ pub(in crate::migration) async fn copy(
     let mirrored = BTreeSet::from_iter(Selection::new(&config.mirror.groups, &[]).names());
     let of_consumers = ids.iter().filter(|id| !ours.get(*id).is_some_and(|group| group.is_share));
     let each = Vec::from_iter(of_consumers.map(|id| {
-        let (wanted, present) = (offsets(&ours, id), offsets(&theirs, id));
+        let wanted = offsets(&ours, id);
+        let present = offsets(&theirs, id);
         let is_own =
             |topic: &String| topics.contains(topic) && !(mirrored.contains(id) && moving.contains(topic));
         let due = ours.get(id).into_iter().flat_map(|group| &group.offsets).filter_map(|one| {

@@ -42,8 +42,8 @@ pub(in crate::migration) async fn choose(
         // The last wave also takes the topics that are created until the cut-over.
         own.mirror.exclude.extend(patterns(movement.target_topics.iter().map(String::as_str)));
     } else {
-        (own.mirror.topics, own.mirror.exclude) =
-            (patterns(movement.topics.iter().map(String::as_str)), Vec::new());
+        own.mirror.topics = patterns(movement.topics.iter().map(String::as_str));
+        own.mirror.exclude = Vec::new();
     }
     own.accepts_standby |= movement.is_return() && movement.is_done;
     own.part =
@@ -86,7 +86,8 @@ pub(in crate::migration) fn describe(movement: &Movement, plan: &mut Plan) {
 
 /// Returns the operator's tasks while some applications use the old cluster.
 pub(in crate::migration) fn tasks(movement: &Movement, plan: &Plan) -> Vec<String> {
-    let (old, number) = (if movement.is_return() { &plan.target } else { &plan.source }, movement.number);
+    let old = if movement.is_return() { &plan.target } else { &plan.source };
+    let number = movement.number;
     let mut tasks = Vec::new();
     if !movement.is_return() || number > 1 {
         tasks.push(format!(

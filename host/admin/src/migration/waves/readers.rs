@@ -15,7 +15,8 @@ use crate::migration::{Migration, assessing, failing, live};
 const TICK: Duration = Duration::from_millis(20);
 
 pub(in crate::migration) async fn run(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
-    let (Migration { config, clusters, stop, confirmed, .. }, mut report) = (migration, Report::of(plan));
+    let Migration { config, clusters, stop, confirmed, .. } = migration;
+    let mut report = Report::of(plan);
     let (cut_over, wave) =
         plan.cut_over.as_ref().zip(config.part.as_ref()).context("the plan has no wave")?;
     if !cut_over.settle().await? {
@@ -76,7 +77,8 @@ async fn hold(migration: &Migration, plan: &Plan, cut_over: &CutOver, scope: &Sc
 async fn watch(migration: &Migration, cut_over: &CutOver) -> anyhow::Error {
     let begun = Instant::now();
     loop {
-        let (now, obstacle) = (Instant::now(), cut_over.waits_for());
+        let now = Instant::now();
+        let obstacle = cut_over.waits_for();
         let why = || obstacle.clone().unwrap_or_else(|| "a cluster has not answered in time".to_owned());
         if migration.stop.is_cancelled() {
             return Stopped.into();
@@ -92,6 +94,8 @@ async fn watch(migration: &Migration, cut_over: &CutOver) -> anyhow::Error {
 
 fn show(migration: &Migration, phase: Phase, obstacle: Option<String>) {
     migration.status.send_modify(|status| {
-        (status.phase, status.obstacle, status.verified_percent) = (phase, obstacle, 100)
+        status.phase = phase;
+        status.obstacle = obstacle;
+        status.verified_percent = 100;
     });
 }

@@ -55,10 +55,12 @@ async fn convert(config: &MigrationConfig, left: &Client, movement: &Movement) -
     let topics = Vec::from_iter(movement.topics.iter().map(String::as_str));
     let mut forward = MirrorConfig::new(config.mirror.target.clone(), config.mirror.source.clone());
     let mut direct = config.direct().cloned().unwrap_or_default();
-    (direct.continues_existing, direct.skips_purged) = (true, true);
+    direct.continues_existing = true;
+    direct.skips_purged = true;
     forward.topics = patterns(topics.iter().copied());
     forward.target_config.set_direct(direct);
-    let (mirror, begun) = (Mirror::start(forward), Instant::now());
+    let mirror = Mirror::start(forward);
+    let begun = Instant::now();
     let converted = async {
         loop {
             let described = left.with_address(left.copies.describe(&topics).await)?;

@@ -12,12 +12,13 @@ pub(in crate::migration) async fn copy(
     Migration { config, clusters, .. }: &Migration,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    let (Clusters { source, target }, whole) = (clusters, config.whole());
+    let Clusters { source, target } = clusters;
+    let whole = config.whole();
     let Some(topics) = plan.secured.as_ref().filter(|_| whole.acls || whole.quotas) else { return Ok(()) };
     let name = additions_name(config, clusters).await?;
     target.with_address(target.copies.record_additions(&name, plan.additions.clone()).await)?;
-    let (topics, permitted) =
-        (Vec::from_iter(topics.iter().map(String::as_str)), target.cluster.with_permit(plan.mandate.clone()));
+    let topics = Vec::from_iter(topics.iter().map(String::as_str));
+    let permitted = target.cluster.with_permit(plan.mandate.clone());
     let (items, _) = Inspector::security(whole, (&source.cluster, &permitted), &topics, false).await;
     let failed = Note::complete(items.iter().filter(|item| !item.state.is_success()));
     ensure!(

@@ -109,7 +109,8 @@ impl Fetcher {
 
     /// Returns the partitions for the next request.
     fn due(&mut self) -> Vec<Asked> {
-        let (follower, all) = (&self.follower, self.follower.followed.load_full());
+        let follower = &self.follower;
+        let all = self.follower.followed.load_full();
         let Some(followed) = all.get(&self.leader) else { return Vec::new() };
         let due = self.schedule.due(followed.values().map(|one| (one.id, one.leader_epoch)), Instant::now());
         let asked = due.into_iter().filter_map(|((id, _), progress)| {
@@ -173,7 +174,8 @@ impl Fetcher {
                 let index = u32::try_from(data.partition_index).unwrap_or(u32::MAX);
                 let found = asked.remove(&PartitionId { topic: topic.topic_id, index });
                 let Some(asked) = found.filter(|asked| !asked.is_unchanged(&data)) else { continue };
-                let (follower, leader) = (Arc::clone(&self.follower), self.leader);
+                let follower = Arc::clone(&self.follower);
+                let leader = self.leader;
                 let bytes = data.records.as_ref().map_or(0, |records| records.len());
                 self.schedule.begin((asked.one.id, asked.one.leader_epoch), bytes);
                 self.applying.spawn(async move {
@@ -199,7 +201,9 @@ impl Fetcher {
             Ok(skipped) => self.schedule.succeed(key, skipped),
             Err(error) => {
                 if self.schedule.fail(key, Instant::now()) && !self.follower.partitions.is_disk_full() {
-                    let (topic, partition, leader) = (&one.topic.name, one.id.index, self.leader);
+                    let topic = &one.topic.name;
+                    let partition = one.id.index;
+                    let leader = self.leader;
                     tracing::warn!(topic, partition, leader, %error, "a copy cannot follow its leader at the moment");
                 }
             }

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_slow_or_failing_partition_is_left_out_and_tried_again() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.begin(key(0), 7);
         assert!(!schedule.fail(key(1), now));
         assert_eq!((due(&mut schedule, now), schedule.busy_bytes()), (vec![2], 7));

@@ -32,13 +32,16 @@ type Sizes = (BTreeMap<Uuid, usize>, BTreeMap<i32, usize>);
 
 /// Keeps the known sizes current until the task is cancelled.
 pub(super) async fn run(cluster: &Arc<Cluster>, catalogue: &Catalogue, partitions: &Arc<Partitions>) {
-    let (mut known, mut checks) = (Sizes::default(), Vec::new());
+    let mut known = Sizes::default();
+    let mut checks = Vec::new();
     loop {
-        let (image, sizes) = (cluster.member.image(), &partitions.segment_sizes);
+        let image = cluster.member.image();
+        let sizes = &partitions.segment_sizes;
         let mut asking = JoinSet::new();
         for node in cluster.peers.nodes().into_iter().filter(|node| sizes.started(&image, *node).is_none()) {
             let Some(epoch) = image.brokers.get(&node).map(|broker| broker.epoch) else { continue };
-            let (cluster, sizes) = (Arc::clone(cluster), Arc::clone(sizes));
+            let cluster = Arc::clone(cluster);
+            let sizes = Arc::clone(sizes);
             asking.spawn(async move {
                 if let Some(bytes) = started_with(&cluster, node).await {
                     sizes.set_started(node, epoch, bytes);

@@ -86,7 +86,9 @@ impl Loader {
     }
 
     async fn install(&self, name: &str, deployment: &Deployment, records: &Arc<ModuleRecords>) -> Load {
-        let (records, module, deployed) = (Arc::clone(records), name.to_owned(), deployment.clone());
+        let records = Arc::clone(records);
+        let module = name.to_owned();
+        let deployed = deployment.clone();
         let load =
             self.blocking(move |judges| Ok(Load::run(judges, (&records, TOPIC), &module, &deployed))).await;
         let load = load.unwrap_or_else(|error| Load::ended(deployment, Some(error)));
@@ -129,7 +131,8 @@ impl Loader {
     /// Returns true if the copies on this host that select a module, or did until now, have their recorded configs.
     fn is_aligned(&self, name: &str) -> bool {
         // The append threads get a change after the catalogue, while the topic is still locked. So the locks are read last.
-        let (catalogue, changing) = (self.catalogue.snapshot(), (self.changing)());
+        let catalogue = self.catalogue.snapshot();
+        let changing = (self.changing)();
         let is_behind = |topic: &Arc<Topic>| {
             self.cluster.copy(topic.id).is_some_and(|copy| {
                 copy.is_for_hosts()

@@ -45,7 +45,8 @@ pub(in crate::cluster) fn format_mark() -> Entry {
 
 /// Encodes changes.
 pub(super) fn batches(changes: &[Change]) -> Result<Vec<Vec<u8>>, ApiError> {
-    let (mut encoded, mut bytes) = (Vec::new(), 0_usize);
+    let mut encoded = Vec::new();
+    let mut bytes = 0_usize;
     for (topic, record) in changes {
         let value = record.as_ref().map(serde_json::to_vec).transpose();
         let value = value.map_err(|error| ApiError::storage(error.to_string()))?;
@@ -54,7 +55,8 @@ pub(super) fn batches(changes: &[Change]) -> Result<Vec<Vec<u8>>, ApiError> {
         encoded.push((bytes / BATCH_BYTES, key, value));
     }
     let batches = encoded.chunk_by(|one, next| one.0 == next.0).map(|records| {
-        let (mut batch, now) = (BatchBuilder::new(0), now_ms());
+        let mut batch = BatchBuilder::new(0);
+        let now = now_ms();
         for (delta, (_, key, value)) in (0..).zip(records) {
             let record = NewRecord::new(delta, now).key(key.as_bytes());
             batch = batch.record(match value {
@@ -173,7 +175,8 @@ mod tests {
             let record = CopyRecord::new("orders".to_owned(), Values::new(), 3);
             Some(CopyRecord { epoch_boundary, ..record })
         };
-        let (id, mut known) = (Uuid::from_u128(1), Known::default());
+        let id = Uuid::from_u128(1);
+        let mut known = Known::default();
         assert!(known.apply(vec![(id, record(100)), (id, record(300))]).is_empty());
         // Another host wrote at the same time and did not know the last record.
         assert_eq!(known.apply(vec![(id, record(200))]), [id]);

@@ -61,7 +61,8 @@ fn check(sessions: &Sessions) {
 
 #[test]
 fn a_session_requires_its_id_and_next_epoch() {
-    let (sessions, now) = (Sessions::new(10, 100), Instant::now());
+    let sessions = Sessions::new(10, 100);
+    let now = Instant::now();
     let id = open(&sessions, 3, now);
     assert!(id > 0);
     for (changes, code) in [
@@ -77,7 +78,8 @@ fn a_session_requires_its_id_and_next_epoch() {
         (Changes { forgotten: vec![key(1), key(2), key(9)], ..changes(id, 4) }, 0),
         (changes(id, 5), 70),
     ] {
-        let (epoch, by_id) = (changes.epoch, changes.by_id);
+        let epoch = changes.epoch;
+        let by_id = changes.by_id;
         assert_eq!(turn(&sessions, changes, now), code, "epoch {epoch}, by id {by_id}");
         check(&sessions);
     }
@@ -89,7 +91,8 @@ fn a_session_requires_its_id_and_next_epoch() {
 
 #[test]
 fn an_overtaken_request_is_refused() {
-    let (sessions, now) = (Sessions::new(10, 100), Instant::now());
+    let sessions = Sessions::new(10, 100);
+    let now = Instant::now();
     let id = open(&sessions, 1, now);
     let (slow, ()) = sessions.next(changes(id, 1), now, |_| ()).unwrap().unwrap();
     let (fast, ()) = sessions.next(changes(id, 2), now, |_| ()).unwrap().unwrap();
@@ -112,7 +115,8 @@ fn no_session_is_opened_beyond_the_limits() {
 
 #[test]
 fn an_unused_session_is_evicted() {
-    let (sessions, start) = (Sessions::new(2, 100), Instant::now());
+    let sessions = Sessions::new(2, 100);
+    let start = Instant::now();
     let old = open(&sessions, 50, start);
     let used = open(&sessions, 50, start + SECOND);
     let later = start + EVICTION_AGE + SECOND;
@@ -124,7 +128,8 @@ fn an_unused_session_is_evicted() {
 
 #[test]
 fn an_old_session_is_evicted_only_for_a_larger_one() {
-    let (sessions, start) = (Sessions::new(2, 1_000), Instant::now());
+    let sessions = Sessions::new(2, 1_000);
+    let start = Instant::now();
     let ids = [open(&sessions, 5, start), open(&sessions, 7, start)];
     let later = start + EVICTION_AGE + SECOND;
     for id in ids {
@@ -143,7 +148,8 @@ fn an_old_session_is_evicted_only_for_a_larger_one() {
 
 #[test]
 fn sessions_are_not_evicted_because_of_the_partition_limit() {
-    let (sessions, start) = (Sessions::new(10, 100), Instant::now());
+    let sessions = Sessions::new(10, 100);
+    let start = Instant::now();
     let ids = [open(&sessions, 40, start), open(&sessions, 40, start)];
     assert_eq!(open(&sessions, 21, start), 0);
     let later = start + EVICTION_AGE + SECOND;
@@ -157,8 +163,10 @@ fn sessions_are_not_evicted_because_of_the_partition_limit() {
 
 #[test]
 fn a_session_that_grows_too_large_ends() {
-    let (sessions, now) = (Sessions::new(10, 10), Instant::now());
-    let (id, other) = (open(&sessions, 5, now), open(&sessions, 4, now));
+    let sessions = Sessions::new(10, 10);
+    let now = Instant::now();
+    let id = open(&sessions, 5, now);
+    let other = open(&sessions, 4, now);
     let add = |from: i32, to: i32| (from..to).map(|index| (key(index), ask())).collect::<Vec<_>>();
     assert_eq!(turn(&sessions, Changes { asked: add(5, 6), ..changes(id, 1) }, now), 0);
     check(&sessions);
@@ -179,7 +187,8 @@ proptest! {
         steps in prop::collection::vec((0..5_u8, 0..40_usize, 0..8_usize, 0..200_u64), 1..200),
     ) {
         let sessions = Sessions::new(4, 60);
-        let (mut now, mut ids) = (Instant::now(), Vec::new());
+        let mut now = Instant::now();
+        let mut ids = Vec::new();
         for (kind, size, which, seconds) in steps {
             let (id, epoch) = ids.get(which).copied().unwrap_or((77, 1));
             match kind {

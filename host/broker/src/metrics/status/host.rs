@@ -49,7 +49,8 @@ struct Writer {
 }
 
 pub(super) fn section(running: &host::Host, partitions: &[PartitionView]) -> serde_json::Result<Section> {
-    let (snapshot, counters) = (running.catalogue.snapshot(), &running.counters);
+    let snapshot = running.catalogue.snapshot();
+    let counters = &running.counters;
     let state = match () {
         () if running.stopping.is_cancelled() => "stopping",
         () if !counters.is_opened() => "starting",
@@ -95,7 +96,8 @@ fn disk(folder: &Path) -> Option<(u64, u64)> {
 fn problems(running: &host::Host, host: &Host) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |problem: String, remedy: &str| {
-        let (subject, remedy) = ("host".to_owned(), remedy.to_owned());
+        let subject = "host".to_owned();
+        let remedy = remedy.to_owned();
         problems.push(Problem { subject, problem, remedy });
     };
     let health = health::alive(running);

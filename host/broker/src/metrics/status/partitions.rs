@@ -119,7 +119,8 @@ fn is_outdated(partition: &PartitionView) -> bool {
 
 /// Returns the problem of a partition that cannot be read or written.
 fn problem(host: &Host, partition: &PartitionView) -> Option<Problem> {
-    let (topic, index) = (&partition.topic.name, partition.index);
+    let topic = &partition.topic.name;
+    let index = partition.index;
     let repair = || {
         let folder = quoted(&host.partitions.folder.partition_path(topic, index).display().to_string());
         let copy = if partition.topic.config.exact { COPY_LACKS } else { "" };
@@ -212,7 +213,8 @@ fn outdated(partitions: &[PartitionView]) -> Option<Problem> {
 
 /// Returns the problems that affect all partitions of a topic.
 fn of_topics(host: &Host) -> Vec<Problem> {
-    let (snapshot, names) = (host.catalogue.snapshot(), host.topics.judges.names());
+    let snapshot = host.catalogue.snapshot();
+    let names = host.topics.judges.names();
     let problem = |topic: &Topic| {
         let (problem, remedy) = unwritable(host, topic, &names)?;
         Some(Problem { subject: format!("topic {}", topic.name), problem, remedy })

@@ -51,7 +51,8 @@ impl Worker {
 
     /// Returns the plan that remains after all rules, or the first denial.
     pub(super) fn ask_all(&mut self, topic: &Topic, call: Call, partition: LocalPartition) -> Asked {
-        let (mut asked, mut renewed) = (self.ask_each(topic, call, partition), Vec::new());
+        let mut asked = self.ask_each(topic, call, partition);
+        let mut renewed = Vec::new();
         // A trap may come from the state of the rule's instance, so it is final only if the new instance traps too.
         loop {
             let (call, mut partition, failure, by, offset_delta) = match asked {
@@ -84,7 +85,8 @@ impl Worker {
 
     /// Asks the topic's module, or with its plan one of the rules.
     fn ask(&mut self, name: &str, call: Call, partition: LocalPartition, plan: Option<Plan>) -> Asked {
-        let (judges, is_rule) = (&*self.setup.judges, plan.is_some());
+        let judges = &*self.setup.judges;
+        let is_rule = plan.is_some();
         let Some(judge) = self.judges.get_mut(name) else {
             let failure =
                 Failure::Start { text: format!("there is no module with this name, name=`{name}`") };

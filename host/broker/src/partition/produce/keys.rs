@@ -26,7 +26,8 @@ pub(super) fn unread(
         partition.set_keys_read_by(stamp);
         return None;
     };
-    let (topic, described) = (&partition.topic().name, judge.describe());
+    let topic = &partition.topic().name;
+    let described = judge.describe();
     Some(ApiError::storage(format!(
         "writes are refused although the module {} {} accepts them: {reason}; delete the key, or replace the module by one that supports it, \
          topic=`{topic}`, partition=`{}`",
@@ -38,7 +39,8 @@ pub(super) fn unread(
 
 /// Returns the reason why the module does not support the topic's keys.
 fn objection(topic: &Topic, judges: &dyn Judges, judge: &dyn Judge<LocalPartition>) -> Option<String> {
-    let (names, described) = (judges.names(), &judge.describe().name);
+    let names = judges.names();
+    let described = &judge.describe().name;
     if let Some(key) = topic.unsupported_keys(&names, described).next() {
         return Some(format!("the module does not support the topic's key {key}"));
     }

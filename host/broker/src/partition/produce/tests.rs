@@ -48,7 +48,8 @@ fn a_log_behaves_like_the_partition_in_memory() {
     bytes[..8].copy_from_slice(&seed.to_be_bytes());
     let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
-    let (begun, happened) = (Instant::now(), RefCell::new(BTreeMap::new()));
+    let begun = Instant::now();
+    let happened = RefCell::new(BTreeMap::new());
     let choices = vec(proptest::num::u16::ANY, TAPE_LEN);
     let run = runner.run(&choices, |numbers| {
         let mut happened = happened.borrow_mut();

@@ -26,7 +26,9 @@ struct Located<'a> {
 
 impl Reconciler {
     pub(super) async fn reassign(&self, facts: &Facts, actions: &[Action]) -> Result<Failures, ApiError> {
-        let (mut changes, mut reduced, mut promotes) = (Vec::new(), Vec::new(), false);
+        let mut changes = Vec::new();
+        let mut reduced = Vec::new();
+        let mut promotes = false;
         for Located { step, id, place, .. } in located(facts, actions) {
             let (Step::Reassign(to) | Step::HandOver(to) | Step::Evict { to, .. }) = step else { continue };
             if let Step::Evict { factor, .. } = step {
@@ -42,7 +44,8 @@ impl Reconciler {
                 known.entry(id).or_insert(factor);
             }
         });
-        let (step, count) = ("move partitions", changes.len());
+        let step = "move partitions";
+        let count = changes.len();
         promotes.then(|| tracing::debug!(step, count, "promotion step begins"));
         let refused = self.cluster.placement.assign(&changes).await?;
         promotes.then(|| tracing::debug!(step, count, "promotion step ends"));
@@ -77,7 +80,8 @@ impl Reconciler {
         actions: &[Action],
         election: Election,
     ) -> Result<Failures, ApiError> {
-        let (mut own, mut places) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut places = Vec::new();
         for Located { step, id, place, partition } in located(facts, actions) {
             let first = partition.replicas.first();
             if election == Election::Unclean {
@@ -119,7 +123,8 @@ impl Reconciler {
 
     /// Asks all running replicas at once. Returns the error of one that does not answer.
     pub(super) async fn ask_ends(&self, facts: &Facts, actions: &[Action]) -> Result<(), ApiError> {
-        let (image, mut asked) = (&*facts.image, BTreeMap::<i32, Vec<Place>>::new());
+        let image = &*facts.image;
+        let mut asked = BTreeMap::<i32, Vec<Place>>::new();
         for Located { id, place, partition, .. } in located(facts, actions) {
             let is_due = |node: &i32| {
                 *node != facts.node && is_running(image, *node) && facts.ends.get(id, *node).is_none()
@@ -190,7 +195,8 @@ impl Reconciler {
 
 fn locate<'a>(facts: &'a Facts, action: &'a Action) -> Option<Located<'a>> {
     let topic = facts.image.topic_by_id(action.topic)?;
-    let (id, place) = (id_of(topic.id, action.index), place(&topic.name, action.index));
+    let id = id_of(topic.id, action.index);
+    let place = place(&topic.name, action.index);
     Some(Located { step: &action.step, id, place, partition: topic.partitions.get(action.index)? })
 }
 

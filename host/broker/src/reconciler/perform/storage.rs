@@ -11,10 +11,12 @@ use crate::reconciler::facts::Facts;
 
 impl Reconciler {
     pub(super) async fn assign_roles(&self, actions: &[Action]) -> Result<Failures, ApiError> {
-        let (mut assigned, mut failures) = (Vec::new(), Failures::new());
+        let mut assigned = Vec::new();
+        let mut failures = Failures::new();
         for action in actions {
             let Step::Assign(assignment) = action.step.clone() else { continue };
-            let (id, proposes) = (id_of(action.topic, action.index), Arc::clone(&self.proposes));
+            let id = id_of(action.topic, action.index);
+            let proposes = Arc::clone(&self.proposes);
             let assign = move |worker: &mut Worker| worker.assign(id, assignment, &proposes);
             assigned.push((id.topic, self.partitions.appender(id).begin(assign).await?));
         }
@@ -28,7 +30,8 @@ impl Reconciler {
     }
 
     pub(super) async fn adopt(&self, facts: &Facts, actions: &[Action]) -> Failures {
-        let (mut topics, mut failures) = (Vec::new(), Failures::new());
+        let mut topics = Vec::new();
+        let mut failures = Failures::new();
         for id in actions.iter().map(|action| action.topic) {
             let Some((topic, copy)) = facts.image.topic_by_id(id).zip(facts.records.get(&id)) else {
                 continue;

@@ -56,7 +56,8 @@ impl Planner<'_> {
     /// A replica may still have records or epochs of a stock broker that led the copy. Above the new boundary, they could be taken for
     /// those of the source. Therefore, all replicas must first have been compared with this host.
     fn raise_boundary(&mut self, copy: &CopyRecord) {
-        let (facts, id) = (self.facts, self.topic.id);
+        let facts = self.facts;
+        let id = self.topic.id;
         let Some(&epoch) = facts.epochs.named.get(&id).filter(|named| **named >= copy.epoch_boundary) else {
             return;
         };
@@ -87,7 +88,8 @@ impl Planner<'_> {
             let is_in_sync = |node: &i32| partition.isr.contains(node) && is_active(image, *node);
             let is_healthy = is_settled(partition) && partition.replicas.iter().all(is_in_sync);
             if self.leads(index, partition) && is_healthy && cordoned(image, partition).next().is_none() {
-                let (from, to) = (partition.leader_epoch, limited(partition, ahead(copy)));
+                let from = partition.leader_epoch;
+                let to = limited(partition, ahead(copy));
                 self.push(index, Step::RaiseAhead { from, to });
             }
         }

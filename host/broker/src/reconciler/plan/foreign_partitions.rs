@@ -50,7 +50,8 @@ pub(super) fn watched(facts: &Facts) -> Vec<i32> {
 impl Planner<'_> {
     /// Plans the next step for each foreign partition of a topic that is not a copy.
     pub(super) fn evict(&mut self, watched: &[i32]) {
-        let (facts, image) = (self.facts, &*self.facts.image);
+        let facts = self.facts;
+        let image = &*self.facts.image;
         let is_foreign_partition =
             |partition: &Partition| partition.replicas.iter().any(|node| watched.contains(node));
         if !facts.reduced.is_empty() {
@@ -274,7 +275,9 @@ mod tests {
     /// Returns the next step. The first in-sync replica is the leader, and added replicas replace the hosts.
     fn step(replicas: &[i32], adding: &[i32], isr: &[i32]) -> Option<Step> {
         let removing = replicas.iter().copied().filter(|node| *node >= HOST && !adding.is_empty()).collect();
-        let (replicas, adding, leader) = (replicas.to_vec(), adding.to_vec(), *isr.first()?);
+        let replicas = replicas.to_vec();
+        let adding = adding.to_vec();
+        let leader = *isr.first()?;
         let partition = Partition {
             replicas,
             adding,
@@ -298,7 +301,8 @@ mod tests {
 
     #[test]
     fn a_new_partition_does_not_wait_for_its_stopped_replica() {
-        let (replicas, isr) = (vec![HOST, 3], vec![HOST]);
+        let replicas = vec![HOST, 3];
+        let isr = vec![HOST];
         let partition = Partition { replicas, isr, leader: HOST, leader_epoch: 0, ..Partition::default() };
         let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
         assert_eq!(step, Some(Step::Move(vec![1])));
@@ -306,7 +310,9 @@ mod tests {
 
     #[test]
     fn a_replica_with_the_only_data_is_not_removed() {
-        let (replicas, removing, isr) = (vec![1, 2, HOST], vec![2, HOST], vec![2, HOST]);
+        let replicas = vec![1, 2, HOST];
+        let removing = vec![2, HOST];
+        let isr = vec![2, HOST];
         let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
         let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
         assert_eq!(step, Some(Step::Move(vec![2, 1])));
@@ -314,7 +320,9 @@ mod tests {
 
     #[test]
     fn a_host_that_is_the_first_replica_is_not_elected_again() {
-        let (replicas, removing, isr) = (vec![HOST, 1, 2], vec![HOST], vec![1, HOST]);
+        let replicas = vec![HOST, 1, 2];
+        let removing = vec![HOST];
+        let isr = vec![1, HOST];
         let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
         let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
         assert_eq!(step, Some(Step::Move(vec![1, 2])));
@@ -328,7 +336,8 @@ mod tests {
 
     #[test]
     fn stopped_brokers_do_not_keep_the_leadership_on_the_host() {
-        let (replicas, adding) = ([1, 2, 3, HOST, SPARE], [1, 2]);
+        let replicas = [1, 2, 3, HOST, SPARE];
+        let adding = [1, 2];
         assert_eq!(step(&replicas, &adding, &[HOST]), Some(Step::Release));
         assert_eq!(step(&replicas, &adding, &[HOST, 1]), Some(Step::Elect));
         assert_eq!(step(&replicas, &adding, &[HOST, 2]), Some(Step::Move(vec![2, 1, 3])));
@@ -339,7 +348,8 @@ mod tests {
     fn a_stopped_target_is_replaced_unless_it_may_have_the_only_data() {
         assert_eq!(step(&[3, HOST], &[3], &[HOST]), Some(Step::Cancel));
         assert_eq!(step(&[1, 3, HOST], &[3], &[1]), Some(Step::Cancel));
-        let (replicas, adding) = ([1, UNREGISTERED, HOST, SPARE], [1, UNREGISTERED]);
+        let replicas = [1, UNREGISTERED, HOST, SPARE];
+        let adding = [1, UNREGISTERED];
         assert_eq!(step(&replicas, &adding, &[1, HOST]), Some(Step::Move(vec![1, 2])));
         assert_eq!(step(&[1, 3, HOST], &[3], &[HOST]), Some(Step::Release));
         assert_eq!(step(&[1, 3, HOST, SPARE], &[1, 3], &[1, HOST]), None);

@@ -30,7 +30,8 @@ impl Planner<'_> {
     }
 
     fn assignment(&self, index: usize, partition: &Partition, min_insync: usize) -> Assignment {
-        let (facts, id) = (self.facts, self.topic.id);
+        let facts = self.facts;
+        let id = self.topic.id;
         // This host acknowledges nothing alone before its metadata has shown it as the leader for a while.
         let waits = facts.image.alone(id, index).is_some_and(|alone| facts.as_of < alone.seen + ALONE_AFTER);
         Assignment {
@@ -53,7 +54,8 @@ impl Planner<'_> {
     /// Takes the leadership of the partitions that this host has completely, or gives it up while the disk is full or a module
     /// is missing. If several hosts have a copy, the first one in sync leads its partition 0, and then all others.
     pub(super) fn choose_leader(&mut self, copy: &CopyRecord) {
-        let (node, image) = (self.facts.node, &*self.facts.image);
+        let node = self.facts.node;
+        let image = &*self.facts.image;
         if self.facts.standing != HostIntent::Serving || !is_active(image, node) {
             return;
         }
@@ -88,7 +90,8 @@ impl Planner<'_> {
 
     /// Lets another broker lead a partition, if possible a host.
     fn step_back(&mut self, index: usize, partition: &Partition, copy: &CopyRecord) {
-        let (node, image) = (self.facts.node, &*self.facts.image);
+        let node = self.facts.node;
+        let image = &*self.facts.image;
         let others =
             || partition.isr.iter().copied().filter(|other| *other != node && is_active(image, *other));
         let has_host = others().any(|other| is_host(image, other));

@@ -32,7 +32,9 @@ impl Planner<'_> {
     }
 
     fn recover_partition(&mut self, index: usize, partition: &Partition, copy: &CopyRecord) {
-        let (node, image, replica) = (self.facts.node, &*self.facts.image, self.replicas.get(index));
+        let node = self.facts.node;
+        let image = &*self.facts.image;
+        let replica = self.replicas.get(index);
         let is_usable = replica.is_some_and(|replica| replica.is_usable());
         let is_awaited = partition.isr.iter().all(|other| *other == node);
         if is_usable && partition.leader < 0 && is_awaited {
@@ -46,8 +48,8 @@ impl Planner<'_> {
         // Once a promotion has released the data, the stock brokers have all of it, and a host with a new disk has no log to report.
         let counts = |other: &i32| *other != node && (copy.is_for_hosts() || is_stock(image, *other));
         let others = known(image, partition).filter(counts).collect();
-        let ((mut ends, silent), own) =
-            (self.compare(index, others), replica.and_then(|replica| replica.end));
+        let (mut ends, silent) = self.compare(index, others);
+        let own = replica.and_then(|replica| replica.end);
         let ahead: Vec<i32> =
             ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
         ends.extend(own.map(|end| (node, end)));
@@ -83,7 +85,9 @@ impl Planner<'_> {
 
     /// Returns the log ends of these replicas as far as they are known, and asks the others if they are running.
     pub(super) fn compare(&mut self, index: usize, replicas: Vec<i32>) -> Compared {
-        let (id, mut ends, mut silent) = (id_of(self.topic.id, index), Vec::new(), Vec::new());
+        let id = id_of(self.topic.id, index);
+        let mut ends = Vec::new();
+        let mut silent = Vec::new();
         for node in replicas {
             match self.facts.ends.get(id, node) {
                 Some(end) => ends.push((node, end)),

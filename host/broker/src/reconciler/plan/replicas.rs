@@ -16,7 +16,8 @@ const HOSTS: usize = 2;
 impl Planner<'_> {
     /// Removes spare brokers that an interrupted raise of leader epochs has left among the replicas.
     pub(super) fn drop_spares(&mut self) {
-        let (node, image) = (self.facts.node, &*self.facts.image);
+        let node = self.facts.node;
+        let image = &*self.facts.image;
         for (index, partition) in self.partitions() {
             let Some(spare) = spare_in(image, partition) else { continue };
             if spare_of(spare) != node && is_running(image, spare_of(spare)) {
@@ -54,7 +55,8 @@ impl Planner<'_> {
 
     /// Adds this host to a copy that has too few hosts.
     pub(super) fn stand_by(&mut self, copy: &CopyRecord) {
-        let (node, image) = (self.facts.node, &*self.facts.image);
+        let node = self.facts.node;
+        let image = &*self.facts.image;
         if self.facts.standing != HostIntent::Serving || self.facts.is_disk_full {
             return;
         }

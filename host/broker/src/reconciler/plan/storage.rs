@@ -9,7 +9,8 @@ use crate::reconciler::facts::{Facts, HostIntent};
 
 impl Planner<'_> {
     pub(super) fn store(&mut self, copy: Option<&CopyRecord>) {
-        let (facts, node) = (self.facts, self.facts.node);
+        let facts = self.facts;
+        let node = self.facts.node;
         let copy = copy.filter(|copy| copy.is_for_hosts());
         let is_assigned = || self.topic.partitions.iter().any(|partition| partition.replicas.contains(&node));
         let Some(stored) = facts.stored.get(&self.topic.id) else {

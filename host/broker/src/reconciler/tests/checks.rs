@@ -16,7 +16,8 @@ impl World {
     /// Checks that a leader which serves has all acknowledged records.
     pub(super) fn check_leader(&mut self, id: PartitionId, partition: &Partition) {
         let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(0);
-        let (own, acknowledged) = (end(&partition.leader), self.acknowledged.entry(id).or_default());
+        let own = end(&partition.leader);
+        let acknowledged = self.acknowledged.entry(id).or_default();
         // A host may lose its disk before any other replica has more data than it has afterwards.
         let has_lost = |host: &i32| self.lost.contains(&(id, *host));
         let may_be_gone = HOSTS.iter().any(has_lost) && HOSTS.contains(&partition.leader);
@@ -79,7 +80,8 @@ impl World {
 
     /// Describes something that has not healed yet.
     fn flaw(&self) -> Option<String> {
-        let (image, records) = (&self.shared.controller.image, &self.shared.records);
+        let image = &self.shared.controller.image;
+        let records = &self.shared.records;
         if let Some(id) = self.shared.confirmed.keys().find(|id| image.topic_by_id(**id).is_none()) {
             return Some(format!("the copy {id} has been deleted"));
         }
@@ -107,7 +109,8 @@ impl World {
     }
 
     fn is_healthy(&self, topic: &Topic) -> bool {
-        let (image, copy) = (&*self.shared.controller.image, self.shared.records.get(&topic.id));
+        let image = &*self.shared.controller.image;
+        let copy = self.shared.records.get(&topic.id);
         if copy.is_none() && only_host(image, topic).is_some() {
             return !self.shared.may_delete;
         }

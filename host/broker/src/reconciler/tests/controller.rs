@@ -34,7 +34,9 @@ pub(super) struct Controller {
 
 impl Controller {
     pub(super) fn new(empties_isr: bool) -> Self {
-        let (image, last_leaders, offline) = Default::default();
+        let image = Default::default();
+        let last_leaders = Default::default();
+        let offline = Default::default();
         let now = Instant::now();
         Self { image, began: now, now, empties_isr, last_leaders, offline, epoch: 0 }
     }
@@ -95,7 +97,8 @@ impl Controller {
         for replicas in assignments {
             let isr: Vec<i32> =
                 replicas.iter().copied().filter(|node| is_active(&self.image, *node)).collect();
-            let (leader, none) = (*isr.first()?, Partition::default());
+            let leader = *isr.first()?;
+            let none = Partition::default();
             partitions.push(Arc::new(Partition {
                 replicas,
                 isr,
@@ -156,7 +159,9 @@ impl Controller {
             && kept.iter().chain(&after.adding).all(|node| after.isr.contains(node))
         {
             after.isr.retain(|node| kept.contains(node));
-            (after.replicas, after.adding, after.removing) = (kept, Vec::new(), Vec::new());
+            after.replicas = kept;
+            after.adding = Vec::new();
+            after.removing = Vec::new();
         }
         self.elect(id, &mut after, elect);
         let removed: Vec<i32> =

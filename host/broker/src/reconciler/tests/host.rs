@@ -91,9 +91,15 @@ pub(super) struct Host {
 impl Host {
     /// Starts a host whose previous session has ended.
     pub(super) fn start(node: i32, folder: Folder, shared: &mut Shared) -> Self {
-        let (epoch, now) = (shared.controller.register(node, true), shared.controller.now);
-        let (led, ends, epochs, creations, running) = Default::default();
-        let (image, records) = (Arc::clone(&shared.controller.image), Arc::clone(&shared.records));
+        let epoch = shared.controller.register(node, true);
+        let now = shared.controller.now;
+        let led = Default::default();
+        let ends = Default::default();
+        let epochs = Default::default();
+        let creations = Default::default();
+        let running = Default::default();
+        let image = Arc::clone(&shared.controller.image);
+        let records = Arc::clone(&shared.records);
         let schedule = Schedule::new(now);
         Self {
             node,
@@ -112,7 +118,8 @@ impl Host {
     }
 
     pub(super) fn read_metadata(&mut self, shared: &Shared) {
-        (self.image, self.as_of) = (Arc::clone(&shared.controller.image), shared.controller.now);
+        self.image = Arc::clone(&shared.controller.image);
+        self.as_of = shared.controller.now;
     }
 
     pub(super) fn facts(&mut self, shared: &Shared) -> Facts {
@@ -246,8 +253,11 @@ impl Host {
         partitions: u32,
         shared: &mut Shared,
     ) -> Vec<PartitionId> {
-        let (name, values, inactive_keys) = (name.to_owned(), Values::new(), BTreeSet::new());
-        let (config, state) = (TopicConfig::read(&values).unwrap(), State::Live);
+        let name = name.to_owned();
+        let values = Values::new();
+        let inactive_keys = BTreeSet::new();
+        let config = TopicConfig::read(&values).unwrap();
+        let state = State::Live;
         let topic = Topic { name, id, partitions, values, config, inactive_keys, generation: 0, state };
         assert!(self.folder.topics.values().all(|other| other.id == id || other.name != topic.name));
         let present = self.folder.topics.insert(id, Arc::new(topic)).map_or(0, |before| before.partitions);

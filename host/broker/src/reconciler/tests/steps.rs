@@ -104,7 +104,8 @@ impl Host {
     /// Returns true if this host leads all partitions of a topic, and their running stock replicas have all data.
     fn is_replicated(&self, facts: &Facts, PartitionId { topic, .. }: PartitionId, shared: &Shared) -> bool {
         facts.image.topic_by_id(topic).unwrap().partitions.iter().enumerate().all(|(index, partition)| {
-            let (id, (_, mut stock)) = (id_of(topic, index), split(&facts.image, partition));
+            let id = id_of(topic, index);
+            let (_, mut stock) = split(&facts.image, partition);
             stock.retain(|node| is_running(&facts.image, *node));
             let has_all = |node: &i32| {
                 partition.isr.contains(node)
@@ -116,7 +117,8 @@ impl Host {
 
     /// Performs the steps that the controller applies.
     fn request(&mut self, facts: &Facts, id: PartitionId, step: &Step, shared: &mut Shared) {
-        let (controller, node) = (&mut shared.controller, self.node);
+        let controller = &mut shared.controller;
+        let node = self.node;
         let seen = || Arc::clone(&facts.image.topic_by_id(id.topic).unwrap().partitions[id.index as usize]);
         match step {
             Step::DeleteUnfinished if shared.may_delete => {

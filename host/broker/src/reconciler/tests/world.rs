@@ -39,9 +39,15 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
-        let (controller, may_delete) = (Controller::new(random.one_in(2)), !random.one_in(4));
-        let (records, logs, confirmed, performed) = Default::default();
-        let (alive, is_flaky, refused) = (BTreeSet::from_iter(STOCK.into_iter().chain(HOSTS)), false, None);
+        let controller = Controller::new(random.one_in(2));
+        let may_delete = !random.one_in(4);
+        let records = Default::default();
+        let logs = Default::default();
+        let confirmed = Default::default();
+        let performed = Default::default();
+        let alive = BTreeSet::from_iter(STOCK.into_iter().chain(HOSTS));
+        let is_flaky = false;
+        let refused = None;
         let mut shared = Shared {
             random,
             controller,
@@ -58,7 +64,10 @@ impl World {
             shared.controller.register(node, false);
         }
         let hosts = HOSTS.map(|node| (node, Host::start(node, Folder::default(), &mut shared))).into();
-        let (stopped, acknowledged, factors, lost) = Default::default();
+        let stopped = Default::default();
+        let acknowledged = Default::default();
+        let factors = Default::default();
+        let lost = Default::default();
         let mut world =
             Self { shared, hosts, stopped, acknowledged, factors, lost, operator_elections: 0, ids: 0 };
         world.tick();
@@ -98,7 +107,8 @@ impl World {
 
     /// Lets clients write to the leader of a partition, and followers fetch from it.
     fn replicate(&mut self, id: PartitionId, partition: &Partition) {
-        let (leader, host) = (partition.leader, self.hosts.get(&partition.leader));
+        let leader = partition.leader;
+        let host = self.hosts.get(&partition.leader);
         let role = host
             .and_then(|host| host.led.get(&id))
             .filter(|role| role.leader_epoch == partition.leader_epoch);
@@ -175,7 +185,9 @@ impl World {
     }
 
     fn create_copy(&mut self, host: i32, name: String) {
-        let (id, partitions, replicas) = (self.new_id(), self.pick(&[1, 2]), self.pick(&[1, 2, 3]));
+        let id = self.new_id();
+        let partitions = self.pick(&[1, 2]);
+        let replicas = self.pick(&[1, 2, 3]);
         let creations = &mut self.hosts.get_mut(&host).unwrap().creations;
         if creations.iter().all(|other| other.name != name) {
             creations.push(Creation { name, id, partitions, replicas, steps: 0 });
@@ -185,7 +197,8 @@ impl World {
     /// Lets something happen, now and then.
     pub(super) fn disturb(&mut self) {
         self.shared.is_flaky = true;
-        let (host, node) = (self.pick(&HOSTS), self.brokers(1)[0]);
+        let host = self.pick(&HOSTS);
+        let node = self.brokers(1)[0];
         let name = format!("topic-{}", self.shared.random.below(NAMES));
         let topic = self.shared.controller.image.topic(&name).map(|topic| topic.id);
         match (self.shared.random.below(200), topic) {
@@ -214,7 +227,8 @@ impl World {
     }
 
     fn create_ordinary(&mut self, name: &str) {
-        let (id, factor) = (self.new_id(), self.pick(&[1, 2, 3]));
+        let id = self.new_id();
+        let factor = self.pick(&[1, 2, 3]);
         let assignments = vec![self.brokers(factor), self.brokers(factor)];
         if self.shared.controller.create(name, id, assignments).is_some() {
             self.factors.insert(id, factor);
@@ -223,11 +237,12 @@ impl World {
 
     /// Lets a host that leads a copy add a partition, see a high epoch of its source, or begin its promotion.
     fn change_copy(&mut self, host: i32, id: Uuid) {
-        let (choice, host) = (self.shared.random.below(3), self.hosts.get_mut(&host).unwrap());
+        let choice = self.shared.random.below(3);
+        let host = self.hosts.get_mut(&host).unwrap();
         host.records = Arc::clone(&self.shared.records);
         host.read_metadata(&self.shared);
-        let (image, copy) =
-            (Arc::clone(&host.image), host.records.get(&id).filter(|copy| copy.promotion.is_none()));
+        let image = Arc::clone(&host.image);
+        let copy = host.records.get(&id).filter(|copy| copy.promotion.is_none());
         let (Some(copy), Some(stored)) = (copy.cloned(), host.folder.topics.get(&id).cloned()) else {
             return;
         };

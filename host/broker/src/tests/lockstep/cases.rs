@@ -66,7 +66,8 @@ fn leader(node: i32, batches: &[Vec<u8>], end: i64) -> Host {
 
 /// Returns a former leader that has followed the source's start, and its successor, which has not learned that start.
 fn failover(batches: &[Vec<u8>], start: i64, end: i64) -> (Host, Host) {
-    let (mut first, mut second) = (leader(0, batches, end), Host::new(1, 1));
+    let mut first = leader(0, batches, end);
+    let mut second = Host::new(1, 1);
     follow(&mut second, &mut first);
     assert!(accepts(&mut first, request((end, 1), start..end, 1), &[]));
     assert_eq!(first.content().start, start);
@@ -170,7 +171,8 @@ fn a_truncation_waits_for_all_starts_and_is_refused_below_one() {
 
 #[test]
 fn a_stalled_follower_gets_a_new_leader_epoch_that_removes_nothing() {
-    let (mut first, mut second) = (leader(0, &batches(&[0], 10, 1), 10), Host::new(1, 1));
+    let mut first = leader(0, &batches(&[0], 10, 1), 10);
+    let mut second = Host::new(1, 1);
     follow(&mut second, &mut first);
     let is_stalled = |host: &Host| {
         host.leadership().unwrap().has_stalled_follower(host.content().end, std::time::Instant::now())
@@ -194,7 +196,9 @@ fn a_follower_that_fails_while_it_clears_its_log_has_all_or_nothing() {
             println!("{failure:?} at {at}");
             let (mut first, mut second) = failover(&batches(&[0, 10], 10, 1), 15, 20);
             assert!(accepts(&mut second, request((20, 1), 3..20, 1), &[]));
-            let (before, operations, lives) = (first.content(), first.disk.operations(), first.disk.lives());
+            let before = first.content();
+            let operations = first.disk.operations();
+            let lives = first.disk.lives();
             match failure {
                 Ok(fault) => first.disk.set_fault(at, fault),
                 Err(loss) => first.disk.set_power_loss(at, loss),

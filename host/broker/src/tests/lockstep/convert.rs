@@ -111,7 +111,8 @@ pub(super) fn served(host: &mut Host, ask: PartitionFetch) -> Result<Reply, Diff
         Err(error) => return Err(error.to_string()),
     };
     let first = Stored(frames(&part.records).next().map_or_else(Vec::new, |frame| frame.bytes().to_vec()));
-    let (high_watermark, start) = (part.view.high_watermark, part.view.start);
+    let high_watermark = part.view.high_watermark;
+    let start = part.view.start;
     Ok(part.diverging.map_or(Reply::Records { first, high_watermark, start }, |found| {
         Reply::Diverging(found.epoch, found.end)
     }))

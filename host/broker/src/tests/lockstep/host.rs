@@ -132,8 +132,9 @@ impl Host {
 
     /// Opens the partition.
     pub(super) fn open(&mut self, kind: Folder) -> Result<(), ApiError> {
-        let (id, topic, together) =
-            (self.id(), Arc::clone(&self.topic), DeferredSync::new(self.disk.process()));
+        let id = self.id();
+        let topic = Arc::clone(&self.topic);
+        let together = DeferredSync::new(self.disk.process());
         let opened = self.worker().open(id, &topic, Path::new(PARTITION), kind, together.clone());
         together.finish(Path::new(DATA)).unwrap();
         opened.map(drop)
@@ -142,7 +143,8 @@ impl Host {
     /// Ends the process. Nothing that it has written is lost.
     pub(super) fn kill(&mut self) {
         self.disk.end_process();
-        (self.worker, self.skipped) = (None, None);
+        self.worker = None;
+        self.skipped = None;
         self.pending.clear();
         self.waiting.clear();
     }
@@ -177,7 +179,8 @@ impl Host {
 
     /// Applies a decision of the controller.
     pub(super) fn assign(&mut self, assignment: Option<Assignment>) -> Result<(), ApiError> {
-        let (id, hurry) = (self.id(), Arc::new(Notify::new()));
+        let id = self.id();
+        let hurry = Arc::new(Notify::new());
         self.skipped = None;
         self.worker().assign(id, assignment, &hurry)
     }
@@ -209,7 +212,8 @@ impl Host {
         let mut pending = Vec::new();
         self.worker().produce(vec![(submission.into(), Instant::now())], &mut pending);
         let pending = pending.remove(0);
-        let (end, is_accepted) = (pending.end, pending.outcome.is_done());
+        let end = pending.end;
+        let is_accepted = pending.outcome.is_done();
         self.pending.push(pending);
         self.waiting.extend(end.map(|end| (end, answered)));
         is_accepted
@@ -234,7 +238,9 @@ impl Host {
     /// Checks that exactly those writes are acknowledged that the high watermark includes, and that none waits for removed data.
     pub(super) fn check_responses(&mut self) -> Result<(), String> {
         let Some(reader) = self.reader() else { return Ok(()) };
-        let (view, is_flushed, mut wrong) = (reader.view(), self.pending.is_empty(), None);
+        let view = reader.view();
+        let is_flushed = self.pending.is_empty();
+        let mut wrong = None;
         self.waiting.retain_mut(|(end, answer)| {
             let outcome = answer.try_recv().ok();
             let is_right = match outcome.as_ref().map(Outcome::is_done) {
@@ -274,7 +280,8 @@ impl Host {
 
     /// Applies the response of another leader, as `cluster/follow.rs` does.
     pub(super) fn receive(&mut self, leader_epoch: i32, answer: Replicated) -> Result<(), ApiError> {
-        let (id, keeps) = (self.id(), matches!(answer, Replicated::Records { .. }));
+        let id = self.id();
+        let keeps = matches!(answer, Replicated::Records { .. });
         let skipped = self.worker().replicate(id, leader_epoch, answer)?;
         if skipped.is_some() || !keeps {
             self.skipped = skipped;
@@ -292,7 +299,8 @@ impl Host {
     pub(super) fn content(&self) -> Content {
         let Some(reader) = self.reader() else { return Content::default() };
         let view = reader.view();
-        let (mut records, mut offset) = (Vec::new(), view.start);
+        let mut records = Vec::new();
+        let mut offset = view.start;
         loop {
             let read = reader.log.read(offset, BYTES_MAX, i64::MAX, true).unwrap().bytes;
             let Some(last) = frames(&read).last() else { break };
@@ -315,7 +323,8 @@ fn next_offset(batch: &[u8]) -> i64 {
 #[test]
 fn a_follower_that_is_ahead_waits_for_its_epoch_or_for_the_end_of_the_leadership() {
     let mut host = Host::new(1, 1);
-    let (id, reader) = (host.id(), host.reader().unwrap());
+    let id = host.id();
+    let reader = host.reader().unwrap();
     let assignment = |leader_epoch| Assignment {
         leader_epoch,
         partition_epoch: leader_epoch,

@@ -38,7 +38,8 @@ impl<'a> Pair<'a> {
     pub(super) fn new(scene: &'a Scene) -> Self {
         let kinds = (0..).zip(scene.kinds).filter(|(_, kind)| **kind == Kind::Host);
         let hosts = kinds.map(|(node, _)| (node, Host::new(i32::from(node), scene.settings.min_in_sync)));
-        let (state, hosts) = (scene.start(), hosts.collect());
+        let state = scene.start();
+        let hosts = hosts.collect();
         let mut pair = Self {
             scene,
             state,
@@ -94,7 +95,8 @@ impl<'a> Pair<'a> {
                 }
             }
             Action::Return(node, end) => {
-                let (log, durable) = (self.state.replica(node).log, self.state.replica(node).durable);
+                let log = self.state.replica(node).log;
+                let durable = self.state.replica(node).durable;
                 // A host stores an end after offsets without batches apart from the batches, and does not lose it.
                 let end = match log.next_batch(end) {
                     None => log.end,
@@ -104,8 +106,8 @@ impl<'a> Pair<'a> {
                 let action =
                     if self.host(node).is_some() { Action::Return(node, end) } else { return Ok(action) };
                 let is_moved = |state: &State| state.partition.moved.has(node);
-                let (was_moved, returned) =
-                    (is_moved(&self.state), self.scene.turn(&self.state, action).state);
+                let was_moved = is_moved(&self.state);
+                let returned = self.scene.turn(&self.state, action).state;
                 let host = self.host(node).unwrap();
                 host.lose(i64::from(end));
                 host.start();
@@ -183,7 +185,8 @@ impl<'a> Pair<'a> {
     /// Tells hosts that another broker leads.
     fn follow_leaders(&mut self, before: &State) -> Result<(), Difference> {
         for (node, host) in &mut self.hosts {
-            let (old, new) = (before.replica(*node), self.state.replica(*node));
+            let old = before.replica(*node);
+            let new = self.state.replica(*node);
             if !new.running || new.leads(*node) {
                 continue;
             }
@@ -220,7 +223,8 @@ impl<'a> Pair<'a> {
         if cuts || !known.leads(node) {
             self.reported[usize::from(node)] = Log::default();
         }
-        let (assignment, changes) = (self.assignment(), self.changes);
+        let assignment = self.assignment();
+        let changes = self.changes;
         let host = self.host(node).unwrap();
         if let Some(leadership) = host.leadership()
             && leadership.assignment().partition_epoch == changes
@@ -233,8 +237,10 @@ impl<'a> Pair<'a> {
 
     /// Sends what the mirror writes next, and then the same request once more.
     fn write(&mut self, node: Node, before: &State) {
-        let (source, log) = (&before.source, &before.replica(node).log);
-        let (common, offset) = (source.truncation(log), log.end);
+        let source = &before.source;
+        let log = &before.replica(node).log;
+        let common = source.truncation(log);
+        let offset = log.end;
         let is_refused_by_host = common < log.end && common >= log.start && !source.is_apart(log);
         if self.scene.next_write(before, node) == Some(Write::Stop) && !is_refused_by_host {
             return;
@@ -274,7 +280,8 @@ impl<'a> Pair<'a> {
 
     /// Returns a request of the mirror that changes nothing but the position of the source.
     fn declare(&mut self, state: &State, node: Node) -> Produce {
-        let (source, log) = (&state.source, &state.replica(node).log);
+        let source = &state.source;
+        let log = &state.replica(node).log;
         let common = i64::from(source.truncation(log));
         let reader = self.host(node).unwrap().reader();
         // Up to there, the source has the same epochs.
@@ -400,9 +407,11 @@ impl<'a> Pair<'a> {
 
     fn alter(&mut self, (leader, follower): (Node, Node), before: &State) -> Result<(), Difference> {
         let is_accepted = before.partition.isr != self.state.partition.isr;
-        let (starts, expected) = (self.starts, self.state.replica(leader).lead.proposed);
+        let starts = self.starts;
+        let expected = self.state.replica(leader).lead.proposed;
         let Some(leadership) = self.host(leader).unwrap().leadership() else { return Ok(()) };
-        let (other, removes) = (i32::from(follower), before.replica(leader).lead.isr.has(follower));
+        let other = i32::from(follower);
+        let removes = before.replica(leader).lead.isr.has(follower);
         if !removes {
             leadership.admit(other);
         }
@@ -426,8 +435,10 @@ impl<'a> Pair<'a> {
 
     /// Lets the consumer verify its position or read the next record.
     fn read(&mut self, node: Node, before: &State) -> Result<(), Difference> {
-        let (old, new) = (before.reader.unwrap(), self.state.reader.unwrap());
-        let (leader_epoch, own) = (before.replica(node).epoch, before.replica(node).log);
+        let old = before.reader.unwrap();
+        let new = self.state.reader.unwrap();
+        let leader_epoch = before.replica(node).epoch;
+        let own = before.replica(node).log;
         let reported = self.reported[usize::from(node)];
         let host = self.host(node).unwrap();
         let Some(reader) = host.reader() else { return Ok(()) };

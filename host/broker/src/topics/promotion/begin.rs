@@ -94,7 +94,8 @@ impl Topics {
         due: &[Requested<'_>],
         validate_only: bool,
     ) -> BTreeMap<String, Result<(), ApiError>> {
-        let (mut ended, mut copies) = (BTreeMap::new(), Vec::new());
+        let mut ended = BTreeMap::new();
+        let mut copies = Vec::new();
         let locks = self.lock_all(due.iter().map(|one| one.topic).collect()).await;
         // A promotion needs the records, so a validation fails without them, too.
         let refreshed = match cluster.check_records() {

@@ -52,7 +52,8 @@ impl Topics {
     /// Checks all partitions, and seals them if `seals` is true.
     pub(super) async fn check_all(&self, topic: &Topic, seals: bool) -> Result<Vec<Obstacles>, ApiError> {
         let prefix = self.catalogue.snapshot().producer_prefix;
-        let (mut all, mut refused) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut refused = Vec::new();
         let asked = (0..topic.partitions).map(|index| async move {
             let id = PartitionId { topic: topic.id, index };
             self.partitions.appender(id).call(move |worker| worker.obstacles(id, prefix, seals)).await?
@@ -146,7 +147,8 @@ fn check_limits(obstacles: &Obstacles, place: &str) -> Result<(), ApiError> {
         );
         return Err(ApiError::policy(text));
     }
-    let (epoch, most) = (obstacles.epoch, i32::MAX - EPOCHS_RESERVED);
+    let epoch = obstacles.epoch;
+    let most = i32::MAX - EPOCHS_RESERVED;
     if epoch > most {
         let text = format!(
             "the topic cannot be promoted: its leader epoch must be at most {most}, because each start of the host increases it, \

@@ -37,7 +37,8 @@ pub(crate) enum Next {
 impl Promoted<'_> {
     /// Returns the next step, or `None` while another host leads the topic.
     pub(crate) fn next(&self) -> Option<Next> {
-        let (promotion, partitions) = (self.copy.promotion.as_ref()?, &self.topic.partitions);
+        let promotion = self.copy.promotion.as_ref()?;
+        let partitions = &self.topic.partitions;
         let leader = partitions.first()?.leader;
         if leader != self.node && is_host(self.image, leader) {
             return None;
@@ -85,8 +86,8 @@ impl Promoted<'_> {
     /// promotion, so that producers do not wait for it.
     fn replacement(&self, partition: &Partition, id: PartitionId) -> Option<Vec<i32>> {
         let (hosts, stock) = split(self.image, partition);
-        let (running, needed) =
-            (running_replicas(self.image, partition), self.min_insync.min(self.copy.replicas));
+        let running = running_replicas(self.image, partition);
+        let needed = self.min_insync.min(self.copy.replicas);
         let mut added = spread::filled_with_active(self.image, id, &running, needed.max(1));
         added.retain(|node| !stock.contains(node));
         (partition.leader == self.node && !added.is_empty()).then(|| [hosts, stock, added].concat())

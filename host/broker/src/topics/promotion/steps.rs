@@ -51,7 +51,8 @@ impl Topics {
             let topic = image.topic_by_id(*id).ok_or_else(|| ApiError::unknown_topic_id(*id))?;
             self.complete(cluster, image, topic, copy).await
         });
-        let (mut ready, mut waiting) = (Vec::new(), Failures::new());
+        let mut ready = Vec::new();
+        let mut waiting = Failures::new();
         for (one, completed) in due.iter().zip(join_all(completed).await) {
             match completed {
                 Ok(()) => ready.push(one),
@@ -81,11 +82,13 @@ impl Topics {
             let epoch = copy.promotion.as_ref().map_or(0, |promotion| promotion.epoch);
             self.partitions.appender(id).call(move |worker| worker.complete(id, epoch, end)).await?
         });
-        let (mut awaited, mut highest) = (BTreeSet::new(), None);
+        let mut awaited = BTreeSet::new();
+        let mut highest = None;
         for (index, (partition, completed)) in
             topic.partitions.iter().zip(join_all(completed).await).enumerate()
         {
-            let (completed, running) = (completed?, running_replicas(image, partition));
+            let completed = completed?;
+            let running = running_replicas(image, partition);
             if running.is_empty() {
                 return Err(ApiError::storage(format!(
                     "waiting for a running stock broker with partition {index}"
@@ -151,7 +154,8 @@ async fn unconfirmed(
     cluster: &Cluster,
     mut copies: Vec<&CopyRecord>,
 ) -> Result<BTreeMap<String, ApiError>, ApiError> {
-    let (mut reasons, (times, pause)) = (BTreeMap::new(), CONFIRMATIONS);
+    let mut reasons = BTreeMap::new();
+    let (times, pause) = CONFIRMATIONS;
     for _ in 0..times {
         let asked = &copies;
         let responses =

@@ -144,7 +144,8 @@ impl Day {
     }
 
     fn after(&self, step: Step) -> (Option<Held>, Option<Held>) {
-        let (mut copy, mut plain) = (self.copy.clone(), self.plain.clone());
+        let mut copy = self.copy.clone();
+        let mut plain = self.plain.clone();
         match step {
             Step::CreateCopy => copy = Some(Held { partitions: 1, ..Held::default() }),
             Step::CreatePlain | Step::CreatePlainAgain => {
@@ -158,7 +159,8 @@ impl Day {
             }
             Step::Declare => {
                 let copy = copy.as_mut().unwrap();
-                (copy.start, copy.end) = (20, 40);
+                copy.start = 20;
+                copy.end = 40;
                 copy.batches.drain(..2);
             }
             Step::WritePlain(number) => {
@@ -187,7 +189,8 @@ impl Day {
 
     /// Returns the state that a partly failed step can leave, as an alternative to the previous state.
     fn after_partial_step(&self, step: Step) -> (Option<Held>, Option<Held>) {
-        let (mut copy, plain) = (self.copy.clone(), self.plain.clone());
+        let mut copy = self.copy.clone();
+        let plain = self.plain.clone();
         match step {
             Step::Rewind => {
                 let copy = copy.as_mut().unwrap();
@@ -227,7 +230,8 @@ async fn find(host: &Host, name: &str) -> Option<Option<Held>> {
         return None;
     }
     let peer = Peer::connect(host.address()).await;
-    let ((end, _), (start, _)) = (peer.list(name, -1).await.unwrap(), peer.list(name, -2).await.unwrap());
+    let (end, _) = peer.list(name, -1).await.unwrap();
+    let (start, _) = peer.list(name, -2).await.unwrap();
     let stored = peer.fetch_all(name, start, end).await;
     let by_host = |bytes: &[u8]| bytes.windows(5).any(|word| word == b"plain");
     let batches = stored.into_iter().map(|mut batch| {

@@ -31,7 +31,8 @@ impl Text {
 
     fn read(text: &str, is_open: bool) -> Self {
         assert!(text.ends_with('\n'));
-        let (mut read, mut seen) = (Self::default(), BTreeSet::new());
+        let mut read = Self::default();
+        let mut seen = BTreeSet::new();
         for line in text.lines() {
             match line.strip_prefix("# ") {
                 Some(comment) => read.comment(comment, &mut seen),

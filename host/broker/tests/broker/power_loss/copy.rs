@@ -54,8 +54,8 @@ impl Copy {
 
     pub(super) async fn check(&mut self, peer: &Peer, lost: &mut Vec<String>) {
         let name = self.name;
-        let ((end, shown), (start, _)) =
-            (peer.list(name, -1).await.unwrap(), peer.list(name, -2).await.unwrap());
+        let (end, shown) = peer.list(name, -1).await.unwrap();
+        let (start, _) = peer.list(name, -2).await.unwrap();
         let stored = peer.fetch_all(name, start, end).await;
         let fitting: Vec<(&Source, usize)> = self
             .candidates
@@ -80,7 +80,8 @@ impl Copy {
         assert!(shows.contains(&shown), "{name}: epoch {shown} is shown, expected {shows:?}");
         source.check_epochs(peer, name, count, start).await;
         let source = Source { acked: count, start, declared: start, ..source.clone() };
-        (self.candidates, self.shown) = (vec![source], shown);
+        self.candidates = vec![source];
+        self.shown = shown;
     }
 }
 
@@ -117,7 +118,8 @@ impl Source {
         if at < self.elements.len() {
             return;
         }
-        let (end, epoch) = (self.end(at), self.epoch(at));
+        let end = self.end(at);
+        let epoch = self.epoch(at);
         let gap = if random.one_in(5) { 1 + random.below(9) } else { 0 };
         let base = end + i64::try_from(gap).unwrap();
         if at > 0 && random.one_in(9) {
@@ -133,7 +135,9 @@ impl Source {
     /// Combines several elements into one request. Returns the resulting number of elements, the records and
     /// the tag.
     fn request(&mut self, from: usize, random: &mut Random) -> (usize, Vec<u8>, RequestTag) {
-        let (mut to, mut records, mut end_to) = (from, Vec::new(), None);
+        let mut to = from;
+        let mut records = Vec::new();
+        let mut end_to = None;
         for _ in 0..=random.below(3) {
             self.grow(to, random);
             records.extend_from_slice(&self.elements[to].bytes);
@@ -184,7 +188,8 @@ async fn write(life: Life, name: &'static str, mut source: Source, mut random: R
         });
         match peer.produce(name, &records, Some(&tag)).await {
             Ok(response) if response.error_code == 0 => {
-                (next.acked, next.start) = (count, next.declared);
+                next.acked = count;
+                next.start = next.declared;
                 source = next;
             }
             refused => {

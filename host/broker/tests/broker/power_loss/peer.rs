@@ -94,7 +94,8 @@ impl Peer {
 
     /// Returns all batches from the start to the end.
     pub(crate) async fn fetch_all(&self, name: &str, start: i64, end: i64) -> Vec<Stored> {
-        let (mut all, mut at) = (Vec::new(), start);
+        let mut all = Vec::new();
+        let mut at = start;
         while at < end {
             let stored = self.fetch(name, at).await.unwrap();
             let Some(last) = stored.last() else { break };

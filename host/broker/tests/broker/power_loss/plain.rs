@@ -58,7 +58,8 @@ impl Plain {
     pub(super) fn begin(&self, life: &Life, random: &mut Random, round: u64) -> Begun {
         let name = self.name;
         let mut writer = |idempotent: bool| {
-            let (label, random) = (format!("{round}-{idempotent}"), Random::new(random.number()));
+            let label = format!("{round}-{idempotent}");
+            let random = Random::new(random.number());
             tokio::spawn(write(life.clone(), name, label, idempotent, random))
         };
         let writers = [writer(true), writer(false)];
@@ -81,8 +82,8 @@ impl Plain {
 
     pub(super) async fn check(&mut self, peer: &Peer, lost: &mut Vec<String>) {
         let name = self.name;
-        let ((end, epoch), (start, _)) =
-            (peer.list(name, -1).await.unwrap(), peer.list(name, -2).await.unwrap());
+        let (end, epoch) = peer.list(name, -1).await.unwrap();
+        let (start, _) = peer.list(name, -2).await.unwrap();
         assert!(
             (self.start..=self.asked.max(self.start)).contains(&start),
             "{name}: start {start}, {}",
@@ -101,7 +102,10 @@ impl Plain {
         check_epochs(peer, name, &stored, (epoch, end)).await;
         self.check_retry(peer, &stored).await;
         assert_eq!(peer.list(name, -1).await, Ok((end, epoch)), "{name}: a retry must not change anything");
-        (self.before, self.start, self.asked, self.epoch) = (stored, start, start, epoch);
+        self.before = stored;
+        self.start = start;
+        self.asked = start;
+        self.epoch = epoch;
         self.written.clear();
         self.seen.clear();
     }
@@ -220,7 +224,8 @@ async fn write(
 
 async fn read(life: Life, name: &'static str, start: i64) -> Vec<Stored> {
     let peer = life.peer().await;
-    let (mut seen, mut at) = (Vec::new(), start);
+    let mut seen = Vec::new();
+    let mut at = start;
     loop {
         match peer.fetch(name, at).await {
             Ok(stored) => {

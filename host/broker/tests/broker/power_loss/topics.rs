@@ -97,7 +97,9 @@ async fn change(
         after
     };
     let Some(before) = before else {
-        let (partitions, property, exact) = (1 + random.below(3) as i32, number(random), random.one_in(2));
+        let partitions = 1 + random.below(3) as i32;
+        let property = number(random);
+        let exact = random.one_in(2);
         let after = announced(Some(Topic { partitions, property, exact, written: 0, shown: -1 }));
         let text = property.to_string();
         let configs = [(PROPERTY, text.as_str()), ("retention.ms", "-1"), (EXACT, "true")];

@@ -30,7 +30,8 @@ fn request(epoch: i32) -> ProduceRequest {
 
 /// Sends all writes without waiting, and returns the acknowledged end of each partition.
 async fn write(host: &Host) -> Vec<i64> {
-    let (connection, mut responses) = (host.connect().await, Vec::new());
+    let connection = host.connect().await;
+    let mut responses = Vec::new();
     for epoch in 0..WRITES {
         responses.push(connection.submit_produce(12, request(epoch)).await.unwrap());
     }
@@ -49,7 +50,8 @@ async fn write(host: &Host) -> Vec<i64> {
 async fn overlapping_writes_keep_their_order_and_survive_once_acknowledged() {
     let seed = verbatim_fakes::given_seed().unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
     println!("VERBATIM_SEED={seed}");
-    let (mut random, mut operations) = (Random::new(seed), None);
+    let mut random = Random::new(seed);
+    let mut operations = None;
     for _ in 0..12 {
         let disk = SimDisk::new(random.number());
         let host = Host::on(disk.process()).await;

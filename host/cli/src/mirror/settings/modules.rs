@@ -23,14 +23,16 @@ impl MirrorOptions {
                 "{place}: --{name} requires --direct; a host runs the modules of its copies"
             )));
         }
-        let (listen, token_file) = (self.control_listen.as_deref(), self.control_token_file.as_deref());
+        let listen = self.control_listen.as_deref();
+        let token_file = self.control_token_file.as_deref();
         let remote = Remote::new(place, listen, token_file, false)?;
         if remote.is_some() && self.data.is_none() {
             return Err(Usage(format!(
                 "{place}: --control-listen requires --data, where swapped modules are stored"
             )));
         }
-        let (data, registry_config) = (self.data.clone(), self.registry_config.clone());
+        let data = self.data.clone();
+        let registry_config = self.registry_config.clone();
         Ok(ModuleSettings { files: self.module.concat(), data, remote, registry_config })
     }
 }

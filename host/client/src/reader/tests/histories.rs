@@ -103,7 +103,8 @@ impl Modelled {
 
     /// Compares the result of a search with the truth.
     fn check(&self, model: &Model, found: SearchResult) -> Result<(), TestCaseError> {
-        let (lost, position) = (self.lost(model), self.trail.position());
+        let lost = self.lost(model);
+        let position = self.trail.position();
         let SearchResult::Truncated(truncation) = found else {
             prop_assert!(lost.is_empty(), "lost {lost:?}, {:?}", &self.trail);
             return Ok(());
@@ -143,7 +144,8 @@ impl Modelled {
             }
             _ => {
                 self.read.clear();
-                (self.remembers_from, self.whole_from) = (offset, offset);
+                self.remembers_from = offset;
+                self.whole_from = offset;
             }
         }
     }
@@ -159,7 +161,8 @@ impl Modelled {
 
 /// Returns the decision of a restarted reader, which is based on a single response about the stored position.
 fn stored_position(model: &Model, position: Position) -> Option<SearchResult> {
-    let (epoch, offset) = (position.leader_epoch?, position.offset);
+    let epoch = position.leader_epoch?;
+    let offset = position.offset;
     let response = model.epoch_end(epoch);
     let known = response.epoch == epoch;
     Some(match (known, response.end >= offset) {
@@ -173,7 +176,8 @@ fn stored_position(model: &Model, position: Position) -> Option<SearchResult> {
 }
 
 fn check_nearest(model: &Model, reader: &Modelled) -> Result<(), TestCaseError> {
-    let (position, leader) = (reader.trail.position(), model.leader());
+    let position = reader.trail.position();
+    let leader = model.leader();
     let Some(epoch) = position.leader_epoch.filter(|_| position.offset > leader.start) else { return Ok(()) };
     let Some(last) = reader.read.get(&(position.offset - 1)) else { return Ok(()) };
     if last.0 != epoch {
@@ -197,7 +201,8 @@ proptest! {
 
     #[test]
     fn the_reader_detects_exactly_the_truncated_records(ops in ops()) {
-        let (mut model, mut reader) = (Model::default(), Modelled::new());
+        let mut model = Model::default();
+        let mut reader = Modelled::new();
         model.elect(0, 0);
         for op in ops {
             match op {

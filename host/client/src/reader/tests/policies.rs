@@ -14,7 +14,8 @@ fn each_policy_has_its_response_to_each_fault() {
     let known = Fault::Truncated(Truncation { first: Some(AT), next_larger: None });
     let epoch_unknown = Fault::Truncated(Truncation { first: None, next_larger: Some(LARGER) });
     let nothing_known = Fault::Truncated(Truncation { first: None, next_larger: None });
-    let (below, above) = (Fault::BelowStart(LOG), Fault::AboveEnd(LOG));
+    let below = Fault::BelowStart(LOG);
+    let above = Fault::AboveEnd(LOG);
     let table = [
         (Reset::Earliest, [Remedy::GoBack(AT), Remedy::Start, Remedy::Start, Remedy::Start, Remedy::Start]),
         (Reset::Latest, [Remedy::GoBack(AT), Remedy::End, Remedy::End, Remedy::End, Remedy::End]),

@@ -117,7 +117,8 @@ impl<'a> Review<'a> {
         for (record, (_, bytes)) in Records::new(plain, header.record_count).zip(by_offset(plain)) {
             let record = record.map_err(|error| malformed(index, &error))?;
             let verdict = self.ask(&record, timestamp(header, &record), bytes)?;
-            let (awaited, blocking) = (self.live.take_awaited(), self.live.take_blocking());
+            let awaited = self.live.take_awaited();
+            let blocking = self.live.take_blocking();
             let effect = blocking.map_or_else(
                 || self.effect(verdict, &record, bytes),
                 |text| Effect::Refuses(STORAGE_ERROR, text),
@@ -161,7 +162,9 @@ impl<'a> Review<'a> {
 
     /// Judges the records of a batch. Returns those to store, unless they are the same.
     fn records(&mut self, index: u32, header: &Header, plain: &[u8]) -> Result<Option<Vec<u8>>, Denied> {
-        let (mut records, mut changed, mut code) = (Records::new(plain, header.record_count), None, None);
+        let mut records = Records::new(plain, header.record_count);
+        let mut changed = None;
+        let mut code = None;
         while self.refused.len() < MAX_REFUSED_RECORDS {
             let before = records.rest();
             let Some(record) = records.next() else { break };

@@ -90,7 +90,8 @@ fn unreadable_records_stay_unreadable() {
 #[test]
 fn a_tape_is_bounded_and_reports_missing_answers() {
     let mut recorded = Recorded::recording(memory());
-    let (small, large) = (incoming(100, 0), incoming(5 << 20, 0));
+    let small = incoming(100, 0);
+    let large = incoming(5 << 20, 0);
     assert_eq!(recorded.compare(&small, 0), Comparison::Absent);
     assert_eq!(read(&mut recorded, &large, 1 << 20, usize::MAX).len(), 5 << 20);
     for offset in 0..100_000 {
@@ -112,7 +113,8 @@ fn a_tape_is_bounded_and_reports_missing_answers() {
 
 #[test]
 fn requests_are_distinct() {
-    let (batch, other) = (incoming(100, 0), incoming(101, 0));
+    let batch = incoming(100, 0);
+    let other = incoming(101, 0);
     let mut recorded = Recorded::recording(memory());
     recorded.compare(&batch, 5);
     recorded.cut(5);

@@ -50,7 +50,8 @@ impl Forwarder<'_> {
     }
 
     pub(super) async fn ticket_for(&mut self, api: &'static Api, version: i16, request: &Fields) -> Ticket {
-        let (switch, eras) = (&self.shared.switch, self.shared.switch.gate.eras());
+        let switch = &self.shared.switch;
+        let eras = self.shared.switch.gate.eras();
         topic_ids::learn(self.shared, &eras, request).await;
         let names = Vec::from_iter(api::named(api, request).into_iter().filter_map(|one| match one {
             Named::Name(resource, name) => Some((resource, name.to_owned())),
@@ -106,10 +107,8 @@ impl Forwarder<'_> {
 }
 
 pub(super) async fn enter(shared: &Shared, ticket: &Ticket) -> Result<Pass, Closed> {
-    let (gate, limit) = (
-        &shared.switch.gate,
-        if shared.target.is_some() { timings().hold_wait_max } else { timings().lease_wait_max },
-    );
+    let gate = &shared.switch.gate;
+    let limit = if shared.target.is_some() { timings().hold_wait_max } else { timings().lease_wait_max };
     let entered = async {
         if ticket.api.key == api::PRODUCE {
             gate.until_current().await;

@@ -23,7 +23,8 @@ type Claims<'t> = Vec<(Resource, &'t str, u16)>;
 impl Forwarder<'_> {
     /// Claims the new names of a request, unless a switch comes first.
     pub(super) async fn claim(&mut self, eras: &Eras, ticket: &Ticket) -> Result<(), Closed> {
-        let (shared, home) = (self.shared, &eras.rest.link);
+        let shared = self.shared;
+        let home = &eras.rest.link;
         reported(shared, home.read_claims().await)?;
         let new = ticket
             .subject
@@ -65,7 +66,8 @@ impl Forwarder<'_> {
         ticket: &Ticket,
         mut topics: Vec<&'t str>,
     ) -> Result<Claims<'t>, Closed> {
-        let (application, changes) = (Arc::clone(&self.application), !ticket.api.only_reads());
+        let application = Arc::clone(&self.application);
+        let changes = !ticket.api.only_reads();
         let wanted = |topic: &str| eras.for_new(&application, Resource::Topic, topic);
         topics.retain(|topic| {
             !topic.starts_with("__")
@@ -74,7 +76,8 @@ impl Forwarder<'_> {
         // A claim for a Metadata request is risky: the brokers may not auto-create the topic, and someone may then
         // create it directly in the cluster with the route. Only transactional applications need such an early claim.
         let creates = ticket.may_create_topics && (changes || eras.is_transactional(&application));
-        let (at_home, mut claims) = (self.errors(&eras.rest, &topics).await?, Claims::new());
+        let at_home = self.errors(&eras.rest, &topics).await?;
+        let mut claims = Claims::new();
         for topic in topics {
             let era = match at_home.get(topic).copied().flatten() {
                 Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidTopicException) => continue,

@@ -55,10 +55,13 @@ impl Forwarder<'_> {
         resuming: Option<&Resuming<'_>>,
         mut request: Fields,
     ) -> Result<Option<Bytes>, Closed> {
-        let (shared, eras, key) = (self.shared, &*pass.eras, api.key);
+        let shared = self.shared;
+        let eras = &*pass.eras;
+        let key = api.key;
         self.require(shared.side(era).role, key, version, Some(pass))?;
         let bytes = request.bytes();
-        let (client, pool) = (&mut self.requests, self.session.upstream(era).await.map_err(upstream)?);
+        let client = &mut self.requests;
+        let pool = self.session.upstream(era).await.map_err(upstream)?;
         let mut exchange =
             Exchange { shared, eras, era, application: &self.noted_as, key, version, shapes, client, pool };
         let exchanged = async {

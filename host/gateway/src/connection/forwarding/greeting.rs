@@ -12,7 +12,8 @@ use crate::{librdkafka, versions};
 
 impl<'a> Forwarder<'a> {
     pub(super) async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
-        let (shared, eras) = (self.shared, self.shared.switch.gate.eras());
+        let shared = self.shared;
+        let eras = self.shared.switch.gate.eras();
         let era = self.session.chosen_era(&eras);
         let franz_go = Release::of(&frame.bytes);
         self.needs.introduce(&frame.bytes);

@@ -35,7 +35,8 @@ struct Joining<'a, 'b> {
 
 impl<'a> Forwarder<'a> {
     pub(super) async fn join(&mut self, sent: &Forwarded<'a>, frame: Bytes) -> Result<Bytes, Closed> {
-        let (shared, api) = (self.shared, sent.api);
+        let shared = self.shared;
+        let api = sent.api;
         let shapes = api.shapes().ok_or_else(|| Closed::because("the request cannot be routed"))?;
         shared.counters.request_bytes.add(frame.len());
         let request = &shapes.request(sent.version, frame).map_err(Closed::because)?;
@@ -84,9 +85,11 @@ impl<'b> Joining<'_, 'b> {
             return self.ask(clusters.contains(&true), request.clone()).await;
         }
         let [for_home, for_away] = [false, true].map(|is_away| self.part(items, request, is_away));
-        let (mut ours, mut theirs) = (self.ask(false, for_home).await?, self.ask(true, for_away).await?);
+        let mut ours = self.ask(false, for_home).await?;
+        let mut theirs = self.ask(true, for_away).await?;
         if is_for_all {
-            (ours, theirs) = (self.part(items, &ours, false), self.part(items, &theirs, true));
+            ours = self.part(items, &ours, false);
+            theirs = self.part(items, &theirs, true);
         }
         // An error for a whole request must reach the client.
         let has_failed = errors(&theirs.with_items(items.array(), [])).any(|code| code != 0);
@@ -96,7 +99,10 @@ impl<'b> Joining<'_, 'b> {
     /// Returns the response of one cluster, with the brokers as clients know them.
     fn ask(&mut self, is_away: bool, mut request: Fields) -> BoxFuture<'_, Result<Fields, Closed>> {
         Box::pin(async move {
-            let (shared, sent, eras, era) = (self.shared, self.sent, self.eras, self.era(is_away));
+            let shared = self.shared;
+            let sent = self.sent;
+            let eras = self.eras;
+            let era = self.era(is_away);
             topic_ids::for_cluster(shared, eras, is_away, &mut request);
             if is_away {
                 aliases::for_cluster(sent.api, &mut request);

@@ -48,7 +48,8 @@ impl<'a> Forwarder<'a> {
         eras: &Eras,
         request: &ProduceRequest,
     ) -> Result<LookedUp, Closed> {
-        let (chosen, mut all) = (self.session.chosen_era(eras), LookedUp::new());
+        let chosen = self.session.chosen_era(eras);
+        let mut all = LookedUp::new();
         let (_, home) = self.session.broker(chosen).await.map_err(upstream)?;
         for cluster in [&eras.rest].into_iter().chain(eras.any_away()) {
             let is_chosen = Arc::ptr_eq(&cluster.link, &chosen.link);
@@ -90,7 +91,8 @@ impl<'a> Forwarder<'a> {
         head: &RequestHead,
         request: &ProduceRequest,
     ) -> Result<Option<Detour>, Closed> {
-        let (shared, chosen) = (self.shared, self.session.chosen_era(eras));
+        let shared = self.shared;
+        let chosen = self.session.chosen_era(eras);
         let (role, home) = self.session.broker(chosen).await.map_err(upstream)?;
         let is_direct = |&(topic, index): &(&str, i32)| {
             let era = eras.of_topic(topic);
@@ -109,11 +111,12 @@ impl<'a> Forwarder<'a> {
         request: R,
         looked_up: &LookedUp,
     ) -> Result<BTreeMap<BrokerId, R>, Closed> {
-        let (shared, eras) = (self.shared, &*sent.eras);
+        let shared = self.shared;
+        let eras = &*sent.eras;
         let chosen = self.session.chosen_era(eras);
         let home = self.session.broker(chosen).await.map_err(upstream)?;
-        let (mut reached, mut brokers) =
-            (BTreeMap::from([((home.0, None), home), ((home.0, Some(home.1)), home)]), Vec::new());
+        let mut reached = BTreeMap::from([((home.0, None), home), ((home.0, Some(home.1)), home)]);
+        let mut brokers = Vec::new();
         for (topic, index) in Vec::from_iter(request.partitions()) {
             let era = if Mutant::IgnoredOwner.is_active() { chosen } else { eras.of_topic(topic) };
             let role = shared.side(era).role;
@@ -142,7 +145,8 @@ impl<'a> Forwarder<'a> {
     /// Connects to a leader. If that fails, returns the client's usual broker, whose error makes it refresh its
     /// metadata.
     async fn reach(&mut self, era: &Era, leader: Option<i32>) -> Result<BrokerId, Closed> {
-        let (shared, pool) = (self.shared, self.session.upstream(era).await.map_err(upstream)?);
+        let shared = self.shared;
+        let pool = self.session.upstream(era).await.map_err(upstream)?;
         let role = shared.side(era).role;
         match leader.and_then(|id| shared.brokers.running(role, id)) {
             Some(broker) if pool.to(&broker).await.is_ok() => Ok((role, broker.id)),
@@ -201,7 +205,8 @@ fn encoded<R: Fenced>(
             if *node != home || *epoch == FENCED_EPOCH {
                 let leader =
                     sent.eras.of_topic(topic).leader(topic, index).filter(|leader| leader.id == node.1);
-                (*epoch, is_changed) = (leader.map_or(FENCED_EPOCH, |leader| leader.epoch), true);
+                *epoch = leader.map_or(FENCED_EPOCH, |leader| leader.epoch);
+                is_changed = true;
             }
         });
     }

@@ -29,7 +29,8 @@ impl<'a> Forwarder<'a> {
         frame: &mut Frame<'a>,
     ) -> Result<Option<Box<Response>>, Closed> {
         let Some(key) = ApiKey::from_number(frame.key) else { return Ok(None) };
-        let (creates, changes) = (withheld::CREATING.contains(&key), withheld::CHANGING.contains(&key));
+        let creates = withheld::CREATING.contains(&key);
+        let changes = withheld::CHANGING.contains(&key);
         if !creates && !changes {
             return Ok(None);
         }

@@ -45,8 +45,10 @@ impl<'a> Forwarder<'a> {
             self.needs.note_batches(&request);
         }
         let Some(pass) = self.admit_write(api, &request, frame.version).await? else { return Ok(()) };
-        let (eras, rules) = (Arc::clone(&pass.eras), Arc::clone(&self.shared.rules.borrow()));
-        let (mut sent, mut refused) = (self.note_write(api, &frame, &request, pass), Refused::default());
+        let eras = Arc::clone(&pass.eras);
+        let rules = Arc::clone(&self.shared.rules.borrow());
+        let mut sent = self.note_write(api, &frame, &request, pass);
+        let mut refused = Refused::default();
         if self.may_be_misled(&sent) {
             sent.detour = self.keep_order(&eras, &head, &request).await?;
         }
@@ -87,14 +89,15 @@ impl<'a> Forwarder<'a> {
         refused: &mut Refused,
     ) -> Result<Vec<Key>, Closed> {
         // Connect first: no module may see the records of a client whose login the cluster refuses.
-        let (shared, pool) =
-            (self.shared, self.session.upstream(self.session.chosen_era(eras)).await.map_err(upstream)?);
+        let shared = self.shared;
+        let pool = self.session.upstream(self.session.chosen_era(eras)).await.map_err(upstream)?;
         let era_of = |topic: &str| match request.transactional_id.as_ref().filter(|id| !id.is_empty()) {
             Some(id) => eras.of(Resource::TransactionalId, id),
             None => eras.of_topic(topic),
         };
         let later = request.topic_data.iter().map(|topic| era_of(&topic.name)).filter(|era| era.number > 0);
-        let (later, mut first) = (BTreeMap::from_iter(later.map(|era| (era.number, era))), Vec::new());
+        let later = BTreeMap::from_iter(later.map(|era| (era.number, era)));
+        let mut first = Vec::new();
         for era in later.into_values() {
             first.extend(Box::pin(producers::translate(shared, (eras, era), request, pool, refused)).await);
         }
@@ -114,7 +117,8 @@ impl<'a> Forwarder<'a> {
         let is_translated = is_translated || sent.lowered.is_some();
         let is_changed = judged.is_changed() || is_translated || self.may_be_misled(&sent);
         let Judged { mut request, refused, sequences, enlarged, .. } = judged;
-        (sent.sequences, sent.enlarged) = (sequences, enlarged);
+        sent.sequences = sequences;
+        sent.enlarged = enlarged;
         if sent.has_acks_0 && self.shared.translates() {
             // A cut-over must know that the broker has the records.
             request.acks = LEADER_ACK;

@@ -31,7 +31,8 @@ impl Session<'_> {
         if self.is_chosen(era) {
             return self.upstream(era).await?.at_home().await?.ask(frame, Duration::ZERO).await;
         }
-        let (role, mut failure) = (self.shared.side(era).role, closed(NO_BROKER));
+        let role = self.shared.side(era).role;
+        let mut failure = closed(NO_BROKER);
         let mut brokers = self.shared.brokers.in_turn(role).into_iter().take(BROKERS_MAX);
         let idle_max = if only_reads { IDLE_MAX } else { IDLE_MAX_FOR_CHANGES };
         self.aside.take_if(|(its, open)| *its != role || open.used.elapsed() >= idle_max);

@@ -101,7 +101,8 @@ fn metadata_proves_no_login() {
 
 #[test]
 fn a_success_at_another_gateway_ends_a_failure() {
-    let [mut ledger, mut other] = [Ledger::default(), Ledger::default()];
+    let mut ledger = Ledger::default();
+    let mut other = Ledger::default();
     let begun = Instant::now();
     let later = begun + Duration::from_secs(60);
     note(&mut ledger, "shop", outcome("orders", 0, DENIED), begun);

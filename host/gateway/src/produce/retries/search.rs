@@ -60,7 +60,8 @@ impl Search {
             && (stored.producer_epoch, stored.last_sequence()) == (self.batch.producer_epoch, self.expected);
         if is_next && self.found().is_none() {
             self.original = Some(*stored).filter(|stored| range(stored) == range(&self.batch));
-            (self.expected, self.seen) = (distance(1, stored.base_sequence), self.seen + 1);
+            self.expected = distance(1, stored.base_sequence);
+            self.seen = self.seen + 1;
         }
     }
 }

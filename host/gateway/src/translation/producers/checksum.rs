@@ -23,7 +23,8 @@ fn shifted(mut crc: u32, mut bytes: usize) -> u32 {
         if bytes & 1 == 1 {
             crc = product(crc, power);
         }
-        (power, bytes) = (product(power, power), bytes >> 1);
+        power = product(power, power);
+        bytes = bytes >> 1;
     }
     crc
 }

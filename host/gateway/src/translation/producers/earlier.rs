@@ -65,8 +65,11 @@ async fn search_logs(
     if search.found().is_some() {
         return Ok(());
     }
-    let (partition, id, mut logs) = (&batch.partition, batch.sent.producer_id, Vec::new());
-    let (present, former) = (&era.link.cluster, &switch.former(era).await?.cluster);
+    let partition = &batch.partition;
+    let id = batch.sent.producer_id;
+    let mut logs = Vec::new();
+    let present = &era.link.cluster;
+    let former = &switch.former(era).await?.cluster;
     let described = tokio::try_join!(present.producers(partition), former.producers(partition));
     let (here, there) = described.map_err(|error| anyhow!(error.cause()))?;
     let mut seen = BTreeSet::new();

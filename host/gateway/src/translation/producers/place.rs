@@ -59,7 +59,8 @@ impl Batch {
     /// Returns the keys of all partitions in which its producer has written to this topic before the switch.
     pub(super) fn keys_of_topic(&self, era: &Era, transactional_id: &str) -> impl Iterator<Item = Key> {
         let client = Identity { id: self.sent.producer_id, epoch: self.sent.producer_epoch };
-        let (topic, own) = (&self.partition.topic, self.key(era));
+        let topic = &self.partition.topic;
+        let own = self.key(era);
         let indexes = era.continued_partitions(transactional_id, client, topic).into_iter();
         indexes.map(move |index| Key { partition: Partition { topic: topic.clone(), index }, ..own })
     }

@@ -66,7 +66,8 @@ impl Known<'_> {
 
     /// Returns a description if a whole batch contradicts the known facts.
     fn refute(&self, stored: &Stored) -> Option<String> {
-        let (base, epoch) = (stored.header.base_offset, stored.header.leader_epoch);
+        let base = stored.header.base_offset;
+        let epoch = stored.header.leader_epoch;
         if let Some(known) = self.epochs.filter(|_| base >= self.start).map(|epochs| epochs.at(base))
             && known != Some(epoch)
         {
@@ -83,7 +84,8 @@ impl Known<'_> {
             ));
         }
         let flushed = self.flushed.filter(|flushed| stored.position < flushed.length)?;
-        let (end, next) = (flushed.end, stored.next_offset());
+        let end = flushed.end;
+        let next = stored.next_offset();
         let fits = match stored.end().cmp(&flushed.length) {
             Ordering::Less => next < end,
             Ordering::Equal => next == end,
@@ -108,7 +110,9 @@ pub(crate) fn scan(
 ) -> Result<Scan, LogError> {
     let window = if checked { LARGE_WINDOW } else { SMALL_WINDOW };
     let mut walk = segment.walk(0, limit, window);
-    let (index, epochs, base) = (Growing::default(), EpochHistory::new(), segment.base);
+    let index = Growing::default();
+    let epochs = EpochHistory::new();
+    let base = segment.base;
     let mut found = Scan { index, length: 0, end: base, before_last: base, epochs, bad: None };
     loop {
         let at = walk.at();
@@ -148,7 +152,8 @@ fn judge(
     known: &Known<'_>,
     checked: bool,
 ) -> Result<Option<Bad>, LogError> {
-    let (base, at) = (stored.header.base_offset, stored.position);
+    let base = stored.header.base_offset;
+    let at = stored.position;
     let refuted = if base < segment {
         Some(format!(
             "a batch's offset is below its segment's, expected at least {segment}, baseOffset=`{base}`"
@@ -191,7 +196,8 @@ pub(crate) fn is_torn(
     if known.next.is_some() || known.flushed.is_some_and(|flushed| scan.length < flushed.length) {
         return Ok(false);
     }
-    let (file, path) = (&*segment.file, &segment.names.log);
+    let file = &*segment.file;
+    let path = &segment.names.log;
     let seek = Seek::new(file, path, limit);
     let is_known = |header: &Header| {
         let entries = known.epochs.map_or(&[][..], EpochHistory::entries);
@@ -218,7 +224,8 @@ pub(crate) fn index(
     interval: u32,
     checked: bool,
 ) -> Result<Sealed, LogError> {
-    let (names, length) = (&segment.names, segment.length());
+    let names = &segment.names;
+    let length = segment.length();
     let found = scan(segment, length, &Known::NOTHING, interval, checked)?;
     if let Some(bad) = found.bad {
         return Err(LogError::corrupt(&names.log, found.length, bad.detail));

@@ -75,7 +75,8 @@ impl Filter {
     /// Records the keys of the next batch. Returns false if the pass ends before it.
     pub(super) fn learn(&mut self, header: &Header, batch: &[u8], codecs: Codecs<'_>) -> bool {
         if self.last.len() >= self.rules.keys_max.max(1) {
-            (self.end, self.is_full) = (header.base_offset, true);
+            self.end = header.base_offset;
+            self.is_full = true;
             return false;
         }
         let is_clean = header.next_offset().is_some_and(|next| next <= self.clean);
@@ -156,7 +157,8 @@ impl Filter {
     fn data(&mut self, header: &Header, batch: &[u8], codecs: Codecs<'_>) -> Option<Kept> {
         let plain = readable(header, batch, codecs)?;
         let is_expired = self.is_expired(header);
-        let (mut remain, mut has_tombstone) = (Vec::new(), false);
+        let mut remain = Vec::new();
+        let mut has_tombstone = false;
         for (record, _) in records(header, &plain) {
             let is_last =
                 |key| self.last.get(&self.hash(key)).is_none_or(|last| *last <= offset(header, &record));
@@ -193,7 +195,8 @@ impl Filter {
     }
 
     fn is_aborted(&self, header: &Header) -> bool {
-        let (id, base) = (header.producer_id, header.base_offset);
+        let id = header.producer_id;
+        let base = header.base_offset;
         let next = self.aborted.range((id, base)..=(id, i64::MAX)).next();
         header.attributes.is_transactional() && next.is_some_and(|(_, first)| *first <= base)
     }
@@ -245,10 +248,13 @@ fn rebuilt(
     selects: impl Fn(usize) -> bool,
     codecs: Codecs<'_>,
 ) -> Option<Kept> {
-    let (mut left, mut record_count, mut largest) = (Vec::new(), 0_i32, i64::MIN);
+    let mut left = Vec::new();
+    let mut record_count = 0_i32;
+    let mut largest = i64::MIN;
     for (_, (record, bytes)) in records(header, plain).enumerate().filter(|(index, _)| selects(*index)) {
         let timestamp = header.base_timestamp.checked_add(record.timestamp_delta)?;
-        (record_count, largest) = (record_count.saturating_add(1), largest.max(timestamp));
+        record_count = record_count.saturating_add(1);
+        largest = largest.max(timestamp);
         let Some(horizon) = horizon else {
             left.extend_from_slice(bytes);
             continue;

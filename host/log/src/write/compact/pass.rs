@@ -133,7 +133,9 @@ impl Pass {
         codecs: Codecs<'_>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Written, LogError> {
-        let (index, aborted, buffer) = (Growing::default(), Vec::new(), Vec::new());
+        let index = Growing::default();
+        let aborted = Vec::new();
+        let buffer = Vec::new();
         let mut new = Written { output, parts: 0, is_changed: false, length: 0, index, aborted, buffer };
         let Some((first, _)) = self.sealed.front() else { return Ok(new) };
         let producers =
@@ -202,8 +204,8 @@ impl Written {
     }
 
     fn write_buffer(&mut self) -> Result<(), LogError> {
-        let ((file, path), position) =
-            (&self.output.log, self.length.saturating_sub(wide(self.buffer.len())));
+        let (file, path) = &self.output.log;
+        let position = self.length.saturating_sub(wide(self.buffer.len()));
         write_all(&**file, &mut [IoSlice::new(&self.buffer)], position)
             .map_err(LogError::io("write", path))?;
         self.buffer.clear();
@@ -213,8 +215,8 @@ impl Written {
     /// Completes the three files durably.
     fn finish(&mut self) -> Result<(), LogError> {
         self.write_buffer()?;
-        let (Output { log, offsets, times }, (offset_bytes, time_bytes)) =
-            (&self.output, self.index.to_bytes());
+        let Output { log, offsets, times } = &self.output;
+        let (offset_bytes, time_bytes) = self.index.to_bytes();
         for ((file, path), bytes) in [(offsets, offset_bytes), (times, time_bytes)] {
             write_all(&**file, &mut [IoSlice::new(&bytes)], 0).map_err(LogError::io("write", path))?;
         }

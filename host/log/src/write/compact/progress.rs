@@ -99,7 +99,8 @@ fn remove_absorbed(io: &dyn Io, folder: &Path, base: i64, reach: i64) -> Result<
     }
     let path = Names::new(folder, base).log;
     let (file, length) = open_file(io, &path)?;
-    let (mut walk, mut end) = (Walk::new(&*file, &path, 0, length, LARGE_WINDOW), base);
+    let mut walk = Walk::new(&*file, &path, 0, length, LARGE_WINDOW);
+    let mut end = base;
     while let Step::Batch(stored) = walk.step()? {
         end = stored.next_offset();
     }

@@ -56,7 +56,8 @@ impl Log {
         }
         if pass.sealed.is_empty() {
             let (clean, horizon) = pass.result();
-            let (clean, reach) = (clean.max(self.progress.clean), clean.max(self.progress.reach));
+            let reach = clean.max(self.progress.reach);
+            let clean = clean.max(self.progress.clean);
             let has_skipped = pass.skipped_batches() > 0;
             self.store_progress(Progress { clean, reach, horizon, merged: None, has_skipped })?;
             return Ok(false);
@@ -112,7 +113,8 @@ impl Log {
         parts: &[(Arc<Segment>, i64)],
         output: &Output,
     ) -> Result<(), LogError> {
-        let (io, names) = (&*self.io, &merged.names);
+        let io = &*self.io;
+        let names = &merged.names;
         let rename =
             |(_, from): &(_, std::path::PathBuf), to| io.rename(from, to).map_err(LogError::io("rename", to));
         remove_file(io, &names.offsets)?;

@@ -79,7 +79,9 @@ fn only_uncommitted_records_can_be_withdrawn() {
 
 #[test]
 fn a_transaction_takes_effect_completely_or_not_at_all() {
-    let (begin, end, abort) = (record(23, 0, &[&[0]]), record(24, 0, &[&[0]]), record(25, 0, &[&[0]]));
+    let begin = record(23, 0, &[&[0]]);
+    let end = record(24, 0, &[&[0]]);
+    let abort = record(25, 0, &[&[0]]);
     let mut replica = Replica::default();
     replica.receive(&batch(0, 1, &[host(1), begin.clone(), topic("a")]).into(), 3).unwrap();
     assert!(replica.image().topic("a").is_none(), "a part of a transaction is visible");
@@ -104,7 +106,8 @@ fn unknown_records_are_named_and_never_guessed() {
 
 #[test]
 fn a_damaged_batch_can_be_fetched_again() {
-    let (mut replica, intact) = (Replica::default(), batch(0, 1, &[topic("orders")]));
+    let mut replica = Replica::default();
+    let intact = batch(0, 1, &[topic("orders")]);
     let mut damaged = intact.clone();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(replica.receive(&damaged.into(), 1), Err(ReplayError::Garbled { offset: 0 }));

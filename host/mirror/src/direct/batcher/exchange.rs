@@ -239,7 +239,8 @@ pub(super) async fn write_markers(connection: &Connection, round: Round<'_>) -> 
 }
 
 async fn offsets(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
-    let (mut responses, mut sent) = (Responses::default(), Vec::new());
+    let mut responses = Responses::default();
+    let mut sent = Vec::new();
     for asked in [START, END, STABLE] {
         if round(jobs, 0).any(|(_, request)| question(request) == asked) {
             sent.push((asked, list(connection, jobs, asked).await?));

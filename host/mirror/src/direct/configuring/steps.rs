@@ -18,8 +18,8 @@ pub(super) struct Steps {
 impl Steps {
     pub(super) fn of(changes: Vec<Change>, real: &TopicSettings) -> Self {
         let deletes = |policy: Option<&str>| policy.is_none_or(|policy| policy.contains("delete"));
-        let (present, default) =
-            (real.value(CLEANUP_POLICY), real.all.get(CLEANUP_POLICY).and_then(|one| one.default.as_deref()));
+        let present = real.value(CLEANUP_POLICY);
+        let default = real.all.get(CLEANUP_POLICY).and_then(|one| one.default.as_deref());
         let wanted = changes.iter().find(|(name, _)| name == CLEANUP_POLICY);
         let wanted = wanted.map_or(present, |(_, value)| value.as_deref().or(default));
         let (needed, later): (&[&str], &[&str]) = match (deletes(present), deletes(wanted)) {
@@ -137,7 +137,8 @@ impl UnappliedChange {
 
 impl std::fmt::Display for UnappliedChange {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (change, reason) = (&self.change, self.reason());
+        let change = &self.change;
+        let reason = self.reason();
         match change.1 {
             Some(_) => {
                 write!(out, "the target does not store {} ({reason})", words(std::slice::from_ref(change)))

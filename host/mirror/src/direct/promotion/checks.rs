@@ -118,7 +118,8 @@ impl Run<'_> {
         is_due: fn(&Open) -> bool,
         is_final: bool,
     ) -> Vec<Result<Option<Vec<i64>>, NotPromoted>> {
-        let (claims, deadline) = (self.claims, Instant::now() + REPLICATION_MAX);
+        let claims = self.claims;
+        let deadline = Instant::now() + REPLICATION_MAX;
         let due = self.open.iter().filter(|open| is_due(open));
         let partitions: Vec<(&Claim, Partition)> = due
             .flat_map(|open| {
@@ -135,8 +136,8 @@ impl Run<'_> {
                 {
                     return Ok((*start, *end));
                 }
-                let (start, deadline) =
-                    (offset(&claims.cluster, partition, At::Earliest, false), is_final.then_some(deadline));
+                let start = offset(&claims.cluster, partition, At::Earliest, false);
+                let deadline = is_final.then_some(deadline);
                 tokio::try_join!(start, end(&claims.cluster, partition, deadline))
             }) as BoxFuture<'_, _>
         });
@@ -174,7 +175,8 @@ impl Run<'_> {
         is_final: bool,
     ) -> Result<Vec<i64>, NotPromoted> {
         let failed = |error: ClusterError| NotPromoted::failed(&claim.topic, &error.explained());
-        let (mut ends, mut all) = (Vec::new(), Reasons::new());
+        let mut ends = Vec::new();
+        let mut all = Reasons::new();
         for partition in partitions {
             let (end, found) = partition.map_err(failed)?;
             ends.push(end);
@@ -264,7 +266,8 @@ async fn reasons(
     partition: &Partition,
     Range { start, end }: Range<i64>,
 ) -> Result<Reasons, ClusterError> {
-    let (index, mut found) = (partition.index, Reasons::new());
+    let index = partition.index;
+    let mut found = Reasons::new();
     let checkpoint = claims.store.get::<Checkpoint>(claim, Some(index))?;
     if checkpoint.as_ref().is_none_or(|known| known.source_seen_ms == 0) {
         found.insert(

@@ -48,7 +48,8 @@ impl Run<'_> {
     }
 
     async fn check_one(&self, Open { state, .. }: &Open, found: Found) -> Result<(), NotPromoted> {
-        let (topic, only_check) = (&state.claim.topic, self.options.only_check);
+        let topic = &state.claim.topic;
+        let only_check = self.options.only_check;
         // Temporary failures are no reason to refuse, because the promotion retries them.
         let (configs, real) = match found {
             _ if !only_check && state.stage != Stage::Copy => return Ok(()),
@@ -59,8 +60,8 @@ impl Run<'_> {
         changes.retain(|change| configs.has_effect(change, &real));
         match self.claims.validate_steps(topic, &real, &changes).await {
             Err(denied) if only_check || !matches!(denied, Denied::Passing(_)) => {
-                let (configs, command) =
-                    (words(&changes), configs_command(&address(self.claims), topic, &changes));
+                let configs = words(&changes);
+                let command = configs_command(&address(self.claims), topic, &changes);
                 let why = format!(
                     "the target does not accept its settings ({configs}): {denied}; stop its mirrors, change them with `{command}`, {REPEAT}"
                 );
@@ -108,7 +109,8 @@ impl Run<'_> {
 
     /// Changes the configs of all topics with few requests, as far as the target agrees at once. Returns true if none is left.
     pub(super) async fn restore_together(&self, mut real: Option<ByTopic>) -> bool {
-        let (mut sent, mut deadline) = (BTreeSet::new(), Instant::now() + SHOWN_MAX);
+        let mut sent = BTreeSet::new();
+        let mut deadline = Instant::now() + SHOWN_MAX;
         let names = self.names();
         while Instant::now() < deadline {
             let found = match real.take() {
@@ -153,15 +155,18 @@ impl Run<'_> {
 
     /// Changes the configs, and notes those that the target does not store. If `is_patient`, it waits for a broker that lags.
     pub(super) async fn restore_configs(&mut self, is_patient: bool) {
-        let (deadline, mut backoff) = (Instant::now() + APPLIED_MAX, Backoff::new(PAUSE_MIN, PAUSE_MAX));
+        let deadline = Instant::now() + APPLIED_MAX;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         let is_patient = is_patient && !self.options.allows_other_configs;
         loop {
-            let (is_last, found) = (Instant::now() >= deadline, self.read_configs().await);
+            let is_last = Instant::now() >= deadline;
+            let found = self.read_configs().await;
             let attempts = self.open.iter().zip(found).map(|(open, found)| {
                 Box::pin(self.restore_one(open, found, is_last))
                     as BoxFuture<'_, Result<Option<Vec<UnappliedChange>>, NotPromoted>>
             });
-            let (results, mut is_done) = (concurrently(ASKED_MAX, attempts.collect()).await, true);
+            let results = concurrently(ASKED_MAX, attempts.collect()).await;
+            let mut is_done = true;
             for (open, result) in self.open.iter_mut().zip(&results) {
                 match result {
                     Ok(Some(unmet)) => {

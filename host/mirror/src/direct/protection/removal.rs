@@ -22,9 +22,12 @@ pub(crate) async fn remove(claims: &Claims, states: &[Arc<CopyState>]) -> Result
         return Ok(());
     }
     let fenced = fenced(claims).await?;
-    let (mut denials, mut markers, mut removals) = (Vec::new(), Vec::new(), Vec::new());
+    let mut denials = Vec::new();
+    let mut markers = Vec::new();
+    let mut removals = Vec::new();
     for state in states {
-        let (topic, mut denied) = (&state.claim.topic, BTreeSet::new());
+        let topic = &state.claim.topic;
+        let mut denied = BTreeSet::new();
         for (number, addition) in claims.store.all::<Protection>(&owner(topic))? {
             denied.extend(addition.denied);
             removals.push(put(claims, topic, number, None));

@@ -101,13 +101,14 @@ impl Store {
     ///
     /// After an error, the proposal may still win.
     pub(crate) async fn advance(&self, next: &CopyState) -> Result<bool, ClusterError> {
-        let (topic, previous) = (&next.claim.topic, self.state(&next.claim.topic)?);
+        let topic = &next.claim.topic;
+        let previous = self.state(&next.claim.topic)?;
         if previous.step >= next.step && !Mutant::OverwrittenPromotion.is_active() {
             return Ok(*previous == *next);
         }
         // List the keys before the write, so that they cannot include the records of a later claim.
-        let (mut outdated, own) =
-            (self.keys(&format!("{topic}/")), format!("{topic}/{}/", next.claim.copy_id));
+        let mut outdated = self.keys(&format!("{topic}/"));
+        let own = format!("{topic}/{}/", next.claim.copy_id);
         let is_new = next.stage == Stage::Vacant || next.claim != previous.claim;
         let mut records = vec![(proposal_key(&format!("{topic}/{STAGE}/"), next.step), Some(encode(next)?))];
         records.push((format!("{topic}/{CLAIM}"), Some(SUPERSEDED.clone())));

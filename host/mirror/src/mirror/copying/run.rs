@@ -46,7 +46,8 @@ pub(super) enum CopyObstacle {
 
 /// Selects the batches that end above the copy's end and below the source's high watermark.
 pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<Selected, CopyObstacle> {
-    let (mut run, mut leaves_some): (Option<Run>, _) = (None, false);
+    let mut run: Option<Run> = None;
+    let mut leaves_some = false;
     let mut all = frames(piece);
     for frame in all.by_ref() {
         let prefix = frame.prefix();
@@ -128,7 +129,9 @@ mod tests {
 
     #[test]
     fn existing_and_uncommitted_batches_are_not_selected() {
-        let (a, b, c) = (batch(0, 2), batch(5, 1), batch(6, 3));
+        let a = batch(0, 2);
+        let b = batch(5, 1);
+        let c = batch(6, 3);
         let piece = [a.clone(), b.clone(), c.clone()].concat();
         let run = selected(&piece, 0, false, 9).unwrap().unwrap();
         assert_eq!((run.bytes, run.end, run.amount.records, run.amount.batches), (0..piece.len(), 9, 6, 3));

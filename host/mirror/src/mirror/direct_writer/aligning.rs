@@ -80,7 +80,9 @@ async fn recall(
     configured: &ConfiguredCopy,
     carry_over: &SessionCarryOver,
 ) -> Result<(Checkpoint, Option<Fillers>), PartitionError> {
-    let (store, claim, index) = (&direct.claims.store, &configured.claim, Some(task.copy.index));
+    let store = &direct.claims.store;
+    let claim = &configured.claim;
+    let index = Some(task.copy.index);
     store.sync().await.map_err(of_target)?;
     check_not_promoted(store, claim)?;
     let checkpoint = match (store.get::<Checkpoint>(claim, index).map_err(of_target)?, &carry_over.checkpoint)
@@ -192,7 +194,8 @@ async fn settled_end(
 /// Returns the source's high watermark, unless it is below the end of the copy for a moment. Before Kafka 2.2, a new leader
 /// reports such a one.
 async fn high_watermark(task: &Task, end: i64, again: bool) -> Result<i64, PartitionError> {
-    let (source, epoch) = (&task.context.source, task.source_leader(again).await?.leader_epoch);
+    let source = &task.context.source;
+    let epoch = task.source_leader(again).await?.leader_epoch;
     let high_watermark = offset(Side::Source, source, &task.partition, At::Latest).await?;
     if high_watermark < end && source.epoch_end(&task.partition, epoch).await.is_ok_and(|log| log.end >= end)
     {
@@ -208,7 +211,8 @@ async fn check_source(
     checkpoint: &Checkpoint,
     end: i64,
 ) -> Result<(SourcePosition, Option<i32>), PartitionError> {
-    let (source, partition) = (&task.context.source, &task.partition);
+    let source = &task.context.source;
+    let partition = &task.partition;
     let info = task.source_leader(false).await?;
     let known = checkpoint.source_epoch.map(|(epoch, _)| epoch);
     // The history comes first. A later truncation then shows when the source is read under this leader epoch.
@@ -257,7 +261,8 @@ async fn check_records(
         producer: None,
     };
     if checkpoint.source_end < checkpoint.end {
-        let (theirs, ours) = (checkpoint.source_end, checkpoint.end);
+        let theirs = checkpoint.source_end;
+        let ours = checkpoint.end;
         return Err(truncated(format!("the source was truncated: it ends at {theirs}, the copy at {ours}")));
     }
     let last = checkpoint

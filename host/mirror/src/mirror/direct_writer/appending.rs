@@ -42,7 +42,8 @@ impl Writer<'_> {
         if may_queue && !std::mem::replace(&mut self.at.may_queue, true) {
             self.save().await?;
         }
-        let (direct, requests) = (self.direct, self.requests(appends).map_err(unreadable)?);
+        let direct = self.direct;
+        let requests = self.requests(appends).map_err(unreadable)?;
         direct.keep_timestamps(&self.task.topic, self.leader.node).await?;
         let _change = direct.claims.changes.begin().await;
         let outcomes = self.write_all(requests).await?;
@@ -72,7 +73,8 @@ impl Writer<'_> {
     }
 
     pub(super) fn acknowledge(&mut self, append: &Append, base: i64) -> Result<(), SessionEnd> {
-        let (from, count) = (self.at.end, i64::from(append.count));
+        let from = self.at.end;
+        let count = i64::from(append.count);
         if base != from {
             let range =
                 format!("the records of offsets {from} to {}", from.saturating_add(count).saturating_sub(1));
@@ -104,7 +106,8 @@ impl Writer<'_> {
 
     /// Reports misplaced records that no alignment will find. A broker that has forgotten the producer cannot refuse them.
     pub(super) async fn report_if_late(&self, offsets: Range<i64>) {
-        let (store, copy) = (&self.direct.claims.store, &self.task.copy);
+        let store = &self.direct.claims.store;
+        let copy = &self.task.copy;
         let state = store.sync().await.and_then(|()| store.state(&copy.topic));
         if !state.as_ref().is_ok_and(|state| state.stage == Stage::Copy) {
             tracing::error!(partition = %copy, ?offsets, "a late write has stored records a second time");

@@ -103,7 +103,8 @@ impl Writer<'_> {
     /// Returns the last filler below an offset at the leader.
     async fn find_filler(&self, below: i64) -> Result<Option<i64>, SessionEnd> {
         let copy = &self.task.copy;
-        let (mut scan, mut found) = (Scan::new(&self.task.context.target, copy, self.start..below), None);
+        let mut scan = Scan::new(&self.task.context.target, copy, self.start..below);
+        let mut found = None;
         while let Some(batch) =
             scan.next().await.map_err(|stop| PartitionError::of_stop(Side::Target, copy, stop))?
         {

@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn a_batch_follows_others_only_while_none_lets_the_producer_expire() {
-        let (hour, now) = (3_600_000, 1_700_000_000_000);
+        let hour = 3_600_000;
+        let now = 1_700_000_000_000;
         let admits = |minutes: u64, acknowledged, in_flight: &[i64]| {
             Pipeline::new(Duration::from_secs(minutes * 60), acknowledged, now)
                 .is_some_and(|pipeline| pipeline.admits(in_flight.iter().copied()))

@@ -86,8 +86,8 @@ impl DirectTarget {
     async fn write_fillers(&self, scratch: &Partition, fillers: &Append) -> Result<i64, PartitionError> {
         let written = repeat(Duration::ZERO, || async {
             let producer = self.coordinators.new_producer().await.map_err(of_target)?;
-            let (leader, batch) =
-                (self.lead(scratch).await?, fillers.by(producer, 0, 0).map_err(unreadable)?);
+            let leader = self.lead(scratch).await?;
+            let batch = fillers.by(producer, 0, 0).map_err(unreadable)?;
             match judge("Produce", self.batcher.send(&leader, Request::Append(batch), None).await)? {
                 Ok(_) => self.batcher.send(&leader, Request::End, None).await.map(Ok).map_err(failed),
                 refused => Ok(refused),
@@ -110,7 +110,8 @@ impl DirectTarget {
     }
 
     async fn read_replicas(&self, scratch: &Partition, offset: i64) -> Probed<()> {
-        let (target, topic_id) = (&self.claims.cluster, self.lead(scratch).await?.topic_id);
+        let target = &self.claims.cluster;
+        let topic_id = self.lead(scratch).await?.topic_id;
         for replica in replicas::of(target, scratch).await? {
             let node = replica.node;
             if replica.is_in_sync

@@ -132,7 +132,8 @@ impl Rebatcher {
 
     /// Returns the write for a copy that ends at `end`, or the reason why the records cannot be read.
     pub(super) fn next(&mut self, end: i64, limits: Limits) -> Result<Option<Step>, String> {
-        let (mut merged, mut since) = (Merged::new(end), self.newest);
+        let mut merged = Merged::new(end);
+        let mut since = self.newest;
         let gap = loop {
             if let Some((records, codec)) = &mut self.open {
                 match merged.take(records, *codec, limits)? {
@@ -140,7 +141,8 @@ impl Rebatcher {
                     Taken::Until(offset) => break offset,
                 }
             }
-            let (at, is_first) = (merged.end(), merged.count == 0);
+            let at = merged.end();
+            let is_first = merged.count == 0;
             while self.batches.pop_front_if(|batch| !has_records(batch) || batch.end() <= at).is_some() {}
             let Some(batch) = self.batches.front() else {
                 // Fillers need the key of the next record.
@@ -199,7 +201,8 @@ enum Taken {
 
 impl Merged {
     fn new(start: i64) -> Self {
-        let (real, last_filler) = (None, None);
+        let real = None;
+        let last_filler = None;
         Self {
             start,
             count: 0,
@@ -329,7 +332,8 @@ impl Append {
     pub(super) fn before_start(offsets: u64, bytes_max: usize, timestamp: i64) -> Result<Self, String> {
         static FULL: OnceLock<Result<Append, String>> = OnceLock::new();
         let build = |count| {
-            let (model, mut merged) = (encoded(NewRecord::new(0, 0).key(b""))?, Merged::new(0));
+            let model = encoded(NewRecord::new(0, 0).key(b""))?;
+            let mut merged = Merged::new(0);
             for filler in
                 Records::new(&model, 1).flatten().flat_map(|filler| std::iter::repeat_n(filler, count))
             {
@@ -358,8 +362,8 @@ impl Append {
 
     /// Returns one filler of a gap.
     pub(super) fn filler(key: &[u8], timestamp: i64) -> Result<Self, String> {
-        let (model, mut merged) =
-            (encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?, Merged::new(0));
+        let model = encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?;
+        let mut merged = Merged::new(0);
         Records::new(&model, 1).flatten().try_for_each(|filler| merged.push(&filler, timestamp))?;
         merged.finish()?.ok_or_else(|| "the filler cannot be read".to_owned())
     }

@@ -79,7 +79,8 @@ impl Writer<'_> {
     }
 
     async fn fetch_at(&self, node: i32, offset: i64) -> Result<Option<Result<Batch, i16>>, SessionEnd> {
-        let (target, topic_id) = (&self.task.context.target, self.configured.claim.topic_id);
+        let target = &self.task.context.target;
+        let topic_id = self.configured.claim.topic_id;
         self.answer(fetch(target, node, &self.task.copy, topic_id, offset)).await
     }
 

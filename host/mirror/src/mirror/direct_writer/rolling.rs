@@ -73,7 +73,9 @@ impl Writer<'_> {
 
     /// Returns true if all replicas have the whole copy. Otherwise the copy waits.
     pub(super) async fn check_replicas(&mut self) -> Result<bool, SessionEnd> {
-        let (end, deadline, mut absent) = (self.at.end, Instant::now() + FOLLOWING, None);
+        let end = self.at.end;
+        let deadline = Instant::now() + FOLLOWING;
+        let mut absent = None;
         for Replica { node, is_in_sync } in self.replicas().await? {
             // The metadata may not yet know of the failure that has delayed the last write.
             if !is_in_sync || (end > self.start && !self.wait_for_end(node, end, deadline).await?) {
@@ -92,7 +94,8 @@ impl Writer<'_> {
 
     /// Waits until all replicas know the config. Returns true if one has lacked it.
     async fn spread_config(&self) -> Result<bool, SessionEnd> {
-        let (begun, mut has_lacked) = (Instant::now(), false);
+        let begun = Instant::now();
+        let mut has_lacked = false;
         for replica in self.replicas().await? {
             while !self.has_config(replica.node, ROLLING).await? {
                 if begun.elapsed() > REPLICA_MAX {
@@ -126,7 +129,8 @@ impl Writer<'_> {
         self.at.segment_ms = Some(timestamp);
         self.carry_over.roll_seen = Some(Instant::now());
         let cleaning = &mut self.carry_over.cleaning;
-        (cleaning.since, cleaning.is_kept_new) = (None, false);
+        cleaning.since = None;
+        cleaning.is_kept_new = false;
         cleaning.rolls = cleaning.rolls.saturating_add(1);
         self.save().await?;
         self.enter(Some(Fillers::Cleaning)).await
@@ -134,7 +138,9 @@ impl Writer<'_> {
 
     /// Waits while another partition begins a segment. Each write would begin one here as well.
     pub(super) async fn wait_for_rolls(&mut self) -> Result<(), SessionEnd> {
-        let (store, mut known, mut since) = (&self.direct.claims.store, Vec::new(), Instant::now());
+        let store = &self.direct.claims.store;
+        let mut known = Vec::new();
+        let mut since = Instant::now();
         if self.fillers.is_some() {
             // The other partition may belong to another mirror.
             self.task
@@ -153,7 +159,8 @@ impl Writer<'_> {
                 return Ok(());
             }
             if !stages.keys().eq(&known) {
-                (known, since) = (Vec::from_iter(stages.into_keys()), Instant::now());
+                known = Vec::from_iter(stages.into_keys());
+                since = Instant::now();
             } else if since.elapsed() > ABANDONED {
                 for index in &known {
                     store

@@ -59,10 +59,12 @@ impl<'a> Session<'a> {
         carry_over: &'a mut SessionCarryOver,
     ) -> SessionEnd {
         let task = job.task;
-        let (source, compared, begun) = (aligned.source, aligned.compared, aligned.checkpoint.end);
+        let source = aligned.source;
+        let compared = aligned.compared;
+        let begun = aligned.checkpoint.end;
         retries.tombstones.begin(aligned.checkpoint.last_record.is_none(), compared.elapsed());
-        let (writer, place) =
-            (Writer::new(job, lease, aligned, carry_over), FetchPosition { offset: 0, last_epoch: -1 });
+        let writer = Writer::new(job, lease, aligned, carry_over);
+        let place = FetchPosition { offset: 0, last_epoch: -1 };
         let mut session = Self {
             task,
             retries,
@@ -94,7 +96,8 @@ impl<'a> Session<'a> {
         compared: Instant,
         stream: &mut Option<PartitionStream>,
     ) -> Result<Infallible, SessionEnd> {
-        let (task, writer) = (self.task, &mut self.writer);
+        let task = self.task;
+        let writer = &mut self.writer;
         writer.seen(self.source.start, self.source.end);
         writer.at.has_begun |= self.source.start == 0;
         writer.save().await?;
@@ -157,7 +160,8 @@ impl<'a> Session<'a> {
 
     /// Checks the start and the end of the copy, and shows its state.
     async fn check_bounds(&mut self) -> Result<(), SessionEnd> {
-        let (task, writer) = (self.task, &mut self.writer);
+        let task = self.task;
+        let writer = &mut self.writer;
         writer.ready().await?;
         writer.set_fillers(writer.fillers).await?;
         writer.start = writer.confirm().await?;
@@ -283,7 +287,8 @@ impl<'a> Session<'a> {
 
     /// Fills the gap at the end of a compacted source, if a response proves that there is one.
     async fn without_data(&mut self, followed: &mut PartitionStream) -> Result<(), SessionEnd> {
-        let (task, end) = (self.task, self.source.end);
+        let task = self.task;
+        let end = self.source.end;
         if self.place.offset < end {
             let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
             let fetched =
@@ -309,8 +314,8 @@ impl<'a> Session<'a> {
 
     /// Reads ahead to the end of the compacted part of the source, and chooses the method for its gaps.
     async fn scan_gaps(&mut self, followed: &mut PartitionStream) -> Result<(), SessionEnd> {
-        let (mut gap_scan, end) =
-            (GapScan::new(self.writer.at.end, self.writer.assume_segment()), self.source.end);
+        let mut gap_scan = GapScan::new(self.writer.at.end, self.writer.assume_segment());
+        let end = self.source.end;
         // The record that removes a kept filler may be anywhere.
         let needs_all = self.writer.carry_over.cleaning.is_kept_new;
         self.fetch_limit = FetchLimit::default();
@@ -333,8 +338,10 @@ impl<'a> Session<'a> {
     }
 
     async fn choose_gap_method(&mut self, gap_scan: &GapScan) -> Result<(), SessionEnd> {
-        let (direct, mut marked) = (self.writer.direct, gap_scan.cleaned().gaps);
-        let (gap_method, cleaner) = (direct.gap_method(false).await?, direct.housekeeping().await?.cleaner);
+        let direct = self.writer.direct;
+        let mut marked = gap_scan.cleaned().gaps;
+        let gap_method = direct.gap_method(false).await?;
+        let cleaner = direct.housekeeping().await?.cleaner;
         let part = gap_scan.fillable(cleaner);
         if part.gaps.offsets > 0
             && (self.writer.fillers.is_some()

@@ -60,7 +60,8 @@ pub(super) async fn until_owned(
 
 /// Shows the owner's last checkpoint. Returns its end and that of the source, unless the copy is not usable or not known to be.
 async fn observe(task: &Task, direct: &DirectTarget) -> Result<Option<(i64, i64)>, PartitionError> {
-    let (store, index) = (&direct.claims.store, Some(task.copy.index));
+    let store = &direct.claims.store;
+    let index = Some(task.copy.index);
     let Some(configured) = task.topic.configured().filter(|_| store.is_newer_than(WRITE_LEASE)) else {
         return Ok(None);
     };

@@ -55,9 +55,10 @@ impl Writer<'_> {
         self.set_fillers(Some(Fillers::Start)).await?;
         let offsets = start.abs_diff(self.at.end);
         let cost = Cost::of_fillers(offsets, false, self.direct.batcher.round_trip());
-        let (turns, timestamp) =
-            (self.direct.filling(self.leader.node), Box::pin(self.filler_time(start, cost)).await);
-        let (begun, mut shown) = (Instant::now(), Instant::now());
+        let turns = self.direct.filling(self.leader.node);
+        let timestamp = Box::pin(self.filler_time(start, cost)).await;
+        let begun = Instant::now();
+        let mut shown = Instant::now();
         self.show_filling(start, cost.time);
         while self.at.end < start {
             // The semaphore is never closed.
@@ -90,7 +91,8 @@ impl Writer<'_> {
     /// Chooses the timestamp of fillers. Searches by time and retention go by the largest one in a segment, even if it is deleted.
     /// Fillers therefore share segment and time with the first record. If they cannot, they are as old as possible.
     async fn filler_time(&self, start: i64, cost: Cost) -> i64 {
-        let (task, age_max) = (self.task, self.configured.age_max_ms);
+        let task = self.task;
+        let age_max = self.configured.age_max_ms;
         let oldest = now().saturating_sub(age_max.saturating_sub(age_max / 10)).max(0);
         // A compacted copy does not begin segments by time, and after old fillers any record can begin one when it must.
         if task.topic.tombstone_retention().is_some() || cost.bytes > self.configured.segment_bytes as u64 / 4
@@ -110,7 +112,8 @@ impl Writer<'_> {
     }
 
     async fn hide_fillers(&mut self) -> Result<(), SessionEnd> {
-        (self.at.is_start_pending, self.carry_over.deleted_at) = (true, None);
+        self.at.is_start_pending = true;
+        self.carry_over.deleted_at = None;
         self.task.handle.enter(State::Aligning, None);
         self.save().await?;
         self.delete_fillers(self.at.filled_start.min(self.at.end)).await
@@ -147,7 +150,8 @@ impl Writer<'_> {
 
     /// Returns true if a search for the earliest time ends in a segment that has only deleted fillers.
     async fn is_search_blocked(&self) -> Result<bool, PartitionError> {
-        let (task, context) = (self.task, &self.task.context);
+        let task = self.task;
+        let context = &self.task.context;
         Ok(self.at.last_record >= Some(self.start)
             && question(Side::Target, context.target.list_offset(&task.copy, At::Time(0), false))
                 .await?

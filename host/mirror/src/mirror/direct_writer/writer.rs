@@ -188,7 +188,8 @@ impl<'a> Writer<'a> {
 
     /// Returns the method for the gap up to `to`, unless there is none or it costs too much.
     async fn gap_method(&self, to: i64) -> Result<GapMethod, PartitionError> {
-        let (from, mut gaps) = (self.at.end, Gaps::default());
+        let from = self.at.end;
+        let mut gaps = Gaps::default();
         gaps.add(to.abs_diff(from));
         let gap_method = self.direct.gap_method(false).await?;
         FatalError::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, gap_method, self.direct)
@@ -197,7 +198,8 @@ impl<'a> Writer<'a> {
 
     /// Writes one marker with each of `count` transactional ids, and returns the end after them.
     async fn transact(&mut self, count: usize) -> Result<Result<i64, Failure>, SessionEnd> {
-        let (coordinators, wanted) = (&self.direct.coordinators, u32::try_from(count).unwrap_or(u32::MAX));
+        let coordinators = &self.direct.coordinators;
+        let wanted = u32::try_from(count).unwrap_or(u32::MAX);
         if wanted > self.at.transactional_ids {
             self.at.transactional_ids = wanted;
             self.save().await?;
@@ -226,7 +228,10 @@ impl<'a> Writer<'a> {
             self.save().await?;
         }
         match self.write(Request::Delete(to)).await? {
-            Ok(_) => (self.start, self.carry_over.refused_at) = (self.start.max(to), None),
+            Ok(_) => {
+                self.start = self.start.max(to);
+                self.carry_over.refused_at = None;
+            }
             Err(failure @ Failure::Refused { code, .. })
                 if code == ErrorCode::PolicyViolation.number() && self.configured.has_temporary_policy =>
             {
@@ -296,7 +301,8 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) async fn save_if_due(&mut self) -> Result<(), SessionEnd> {
-        let (saved, age) = (&self.saved.0, self.saved.1.elapsed());
+        let saved = &self.saved.0;
+        let age = self.saved.1.elapsed();
         let may_queue = self.queued_at.is_some_and(|at| at.elapsed() < SAVE_INTERVAL);
         let has_changed = (saved.end, saved.source_end, &saved.difference, saved.may_queue)
             != (self.at.end, self.at.source_end, &self.at.difference, may_queue);
@@ -338,7 +344,8 @@ impl<'a> Writer<'a> {
         if saved.0.generation != at.generation {
             return;
         }
-        let (at, index) = (Checkpoint { is_open: self.is_uncertain, ..at }, Some(task.copy.index));
+        let at = Checkpoint { is_open: self.is_uncertain, ..at };
+        let index = Some(task.copy.index);
         carry_over.checkpoint = Some((configured.claim.copy_id, at.clone()));
         let closed = async {
             if !permit.is_valid() {

@@ -29,7 +29,8 @@ pub(super) async fn confirm(source: &Cluster, decisions: &mut [Decision], copies
     if rows.clone().any(|row| matches!(row.action, Some(Action::Delete(_)))) {
         sleep(DELETION_KNOWN).await;
     }
-    let (copies, mut present) = (copies(), BTreeSet::new());
+    let copies = copies();
+    let mut present = BTreeSet::new();
     for topic in topics {
         let found = source.topics(Topics::Named(std::slice::from_ref(&topic))).await.unwrap_or_default();
         present.extend(
@@ -56,7 +57,8 @@ pub(super) async fn confirm(source: &Cluster, decisions: &mut [Decision], copies
                 Some(offsets)
                     if offsets.get(&partition).is_some_and(|now| now.offset == row.status.offset) =>
                 {
-                    (row.action, row.status.source_offset) = (None, row.status.offset)
+                    row.action = None;
+                    row.status.source_offset = row.status.offset;
                 }
                 _ => row.hold(State::Unknown, "the source has not confirmed its reset or deletion"),
             }

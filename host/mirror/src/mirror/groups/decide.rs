@@ -172,10 +172,8 @@ impl Facts<'_> {
                 partition: copy.clone().unwrap_or(commit.partition),
                 ..commit
             };
-            let (reached, current) = (
-                history.reached(&partition, end).map(named),
-                history.current(&partition).cloned().map(named),
-            );
+            let reached = history.reached(&partition, end).map(named);
+            let current = history.current(&partition).cloned().map(named);
             let source_offset = current.as_ref().map_or(-1, |current| current.offset);
             let place = copy.zip(reach).map(|(copy, reach)| OffsetFacts {
                 found: target.offsets.get(&copy),
@@ -340,7 +338,9 @@ impl Row {
 
     /// Withdraws the action.
     pub(super) fn hold(&mut self, state: State, reason: impl Into<String>) {
-        (self.state, self.status.reason, self.action) = (state, Some(reason.into()), None);
+        self.state = state;
+        self.status.reason = Some(reason.into());
+        self.action = None;
     }
 }
 

@@ -28,7 +28,8 @@ impl Retention {
             && let (Some(source), Some(target)) =
                 (minutes(clusters.source, groups.source).await, minutes(clusters.target, groups.target).await)
         {
-            (self.minutes, self.read_at) = (Both { source, target }, Some(Instant::now()));
+            self.minutes = Both { source, target };
+            self.read_at = Some(Instant::now());
         }
     }
 

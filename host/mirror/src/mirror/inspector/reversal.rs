@@ -25,7 +25,8 @@ pub(super) async fn check(
     groups: &[String],
 ) -> Result<Vec<Item>, ClusterError> {
     let claims = Claims::new(&config.source);
-    let (shared, mut items) = (of_cluster(&claims, groups).await?, Vec::new());
+    let shared = of_cluster(&claims, groups).await?;
+    let mut items = Vec::new();
     let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
     for topic in topics {
         asked.push(Box::pin(of_topic(config, &claims, topic)));
@@ -54,8 +55,8 @@ async fn of_cluster(claims: &Claims, groups: &[String]) -> Result<Vec<Finding>, 
     for finding in concurrently(CALLERS_MAX, asked).await {
         found.extend(finding?);
     }
-    let (batcher, coordinators) =
-        (Batcher::new(claims.cluster.clone(), 1), Coordinators::new(claims.cluster.clone()));
+    let batcher = Batcher::new(claims.cluster.clone(), 1);
+    let coordinators = Coordinators::new(claims.cluster.clone());
     let clients =
         gap_method::Clients { cluster: &claims.cluster, batcher: &batcher, coordinators: &coordinators };
     if let Err(reasons) = gap_method::probe(clients, true).await? {

@@ -108,14 +108,16 @@ impl<'a> SideBrokers<'a> {
         let since = heard.last;
         if let Some(ClientError::Denied { problem, remedy }) = &heard.error {
             // The broker is running, so do not report the source as unreachable.
-            let (reason, remedy) = (format!("{}: {problem}", self.name), Some(remedy.clone()));
+            let reason = format!("{}: {problem}", self.name);
+            let remedy = Some(remedy.clone());
             return Silence { state: State::Waiting, remedy, ..self.outage(reason, since) };
         }
         self.outage(format!("the {} {}", self.name, heard.silence()), since)
     }
 
     fn outage(&self, reason: String, since: Instant) -> Silence {
-        let (state, is_source) = (self.state, self.state == State::SourceUnreachable);
+        let state = self.state;
+        let is_source = self.state == State::SourceUnreachable;
         Silence { state, is_source, reason, remedy: remedy_of(state), since }
     }
 

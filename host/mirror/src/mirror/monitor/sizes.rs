@@ -17,7 +17,8 @@ const ASK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Requests sizes from both clusters while partitions are behind, until this future is dropped.
 pub(super) async fn watch(context: Arc<MirrorContext>) {
-    let (mut target, mut source) = (LastSizeRequest::default(), LastSizeRequest::default());
+    let mut target = LastSizeRequest::default();
+    let mut source = LastSizeRequest::default();
     loop {
         sleep(LOOK_INTERVAL).await;
         let cells = context.registry.cells();
@@ -60,7 +61,8 @@ impl LastSizeRequest {
         if self.refused || !is_due || cells.is_empty() {
             return;
         }
-        (self.at, self.lacking) = (Some(Instant::now()), lacking);
+        self.at = Some(Instant::now());
+        self.lacking = lacking;
         let cells: BTreeMap<Partition, Arc<StatusHandle>> = cells.into_iter().collect();
         let partitions: Vec<Partition> = cells.keys().cloned().collect();
         match cluster.log_sizes(&partitions).await {

@@ -81,7 +81,8 @@ impl TargetAbilities {
         planned: &PlannedTopic,
         notes: &mut Vec<DirectNote>,
     ) -> Result<Vec<Operation>, PartitionError> {
-        let (claims, name) = (&direct.claims, &planned.target_topic);
+        let claims = &direct.claims;
+        let name = &planned.target_topic;
         let is_new = claims
             .cluster
             .topics(Topics::Named(std::slice::from_ref(name)))
@@ -138,9 +139,11 @@ pub(super) async fn refusal(
     change: &Change,
     denied: &[Operation],
 ) -> Option<String> {
-    let (claims, topic) = (&direct.claims, &planned.target_topic);
+    let claims = &direct.claims;
+    let topic = &planned.target_topic;
     let unmet = if planned.step != Step::Create {
-        let (real, changes) = (claims.real_configs(topic).await.ok()?, std::slice::from_ref(change));
+        let real = claims.real_configs(topic).await.ok()?;
+        let changes = std::slice::from_ref(change);
         let denied = claims.validate_steps(topic, &real, changes).await.err();
         let cause = Cause::Refused(denied.filter(|denied| !matches!(denied, Denied::Passing(_)))?);
         if UnappliedChange::new(change, cause.clone(), &real).is_same_value() {

@@ -95,7 +95,8 @@ impl Planner<'_> {
         if item.state.needs_operator() {
             planned.step = Step::Stop;
         }
-        (planned.reason, planned.remedy) = (item.reason.clone(), item.remedy.clone());
+        planned.reason = item.reason.clone();
+        planned.remedy = item.remedy.clone();
         findings.items.push(item);
         (planned, findings)
     }
@@ -232,8 +233,8 @@ impl Planner<'_> {
             // A running mirror has claimed the topic since its configs were read.
             copy = self.topic_sync().configs(topic).await?;
         }
-        let (topic_sync, copy) =
-            (self.topic_sync(), self.admin.direct().map(|direct| direct.tightened(&copy)).unwrap_or(copy));
+        let topic_sync = self.topic_sync();
+        let copy = self.admin.direct().map(|direct| direct.tightened(&copy)).unwrap_or(copy);
         topic_sync.check(topic, &copy)?;
         topic.learn_copy(&copy);
         if topic.lacks_id() {
@@ -264,7 +265,8 @@ impl Planner<'_> {
         planned: &mut PlannedTopic,
         findings: &mut Findings,
     ) -> Result<(), PartitionError> {
-        (planned.step, planned.reason) = (Step::Pause, Some("the copy was promoted".to_owned()));
+        planned.step = Step::Pause;
+        planned.reason = Some("the copy was promoted".to_owned());
         let mut asking: Vec<BoxFuture<'_, _>> = Vec::new();
         for one in &planned.partitions {
             let partition = place(&planned.topic, one);

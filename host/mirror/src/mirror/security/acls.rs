@@ -170,7 +170,9 @@ fn scope(topics: &Names, groups: Vec<String>) -> Scope {
 
 /// Returns the ACLs that give each resource the same rules as at the source.
 fn translate(source: &BTreeSet<Acl>, scope: &Scope) -> Result<BTreeSet<Acl>, Failure> {
-    let (index, mut wanted, mut stays) = (Index::new(source), BTreeSet::new(), BTreeMap::new());
+    let index = Index::new(source);
+    let mut wanted = BTreeSet::new();
+    let mut stays = BTreeMap::new();
     for ((kind, copy), name) in scope {
         for acl in &index.covering(Pattern::literal(*kind, name)) {
             let stays =
@@ -277,7 +279,9 @@ fn steps(scope: &Scope, wanted: &BTreeSet<Acl>, found: &BTreeSet<Acl>, own: &BTr
         };
         allowed.iter().any(|acl| overlap(acl, denial) && is_user(acl))
     };
-    let (mut revoke, mut lift, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+    let mut revoke = Vec::new();
+    let mut lift = Vec::new();
+    let mut kept = Vec::new();
     for acl in extra {
         let mut keep = |why: &str| {
             let reason = format!(

@@ -137,8 +137,9 @@ impl StatusHandle {
             status.skipped.first().map(|skipped| skipped.reason.clone()).or(inner.difference.clone());
         let mut item = Item::new(Kind::Partition, format!("{}-{}", status.topic, status.partition), state)
             .of(&status.topic);
-        (item.reason, item.remedy, item.confirmed_ms) =
-            (status.reason.or(skipped), status.remedy, inner.confirmed_ms);
+        item.reason = status.reason.or(skipped);
+        item.remedy = status.remedy;
+        item.confirmed_ms = inner.confirmed_ms;
         item.code = inner.code.filter(|_| state == inventory::State::Failed);
         item.dangerous(inner.has_lost)
     }
@@ -157,7 +158,9 @@ impl StatusHandle {
     /// Records that the copy was promoted with this end. `stranded` describes records of the source that it lacks.
     pub(in crate::mirror) fn promoted(&self, end: i64, stranded: Option<FatalError>) {
         let mut inner = lock(&self.inner);
-        (inner.is_promoted, inner.status.end, inner.listed_end) = (true, end, -1);
+        inner.is_promoted = true;
+        inner.status.end = end;
+        inner.listed_end = -1;
         inner.measure();
         inner.ahead.clear();
         drop(inner);
@@ -187,7 +190,8 @@ impl StatusHandle {
         let mut status = inner.status.clone();
         let mut behind = inner.behind();
         if let Some(silence) = inner.shown_silence() {
-            (status.state, status.reason) = (silence.state, Some(silence.reason.clone()));
+            status.state = silence.state;
+            status.reason = Some(silence.reason.clone());
             status.remedy.clone_from(&silence.remedy);
             behind = behind.max(silence.since.elapsed());
         }
@@ -305,7 +309,8 @@ impl StatusHandle {
     /// Updates the end of the copy after an alignment or truncation.
     pub(in crate::mirror) fn end(&self, end: i64) {
         let mut inner = lock(&self.inner);
-        (inner.status.end, inner.listed_end) = (end, -1);
+        inner.status.end = end;
+        inner.listed_end = -1;
         inner.sizes.found(end);
         inner.ahead.clear();
         inner.has_reached = false;
@@ -402,7 +407,9 @@ impl StatusHandle {
         if status.state == state && status.reason == reason {
             return;
         }
-        (status.state, status.reason, status.remedy) = (state, reason, remedy);
+        status.state = state;
+        status.reason = reason;
+        status.remedy = remedy;
         let is_shown = inner.shown_silence().is_none();
         drop(inner);
         if is_shown {
@@ -442,7 +449,8 @@ impl Inner {
 
     fn measure(&mut self) {
         self.status.source_end = self.fetched_end.max(self.listed_end);
-        let (end, source_end) = (self.status.end, self.status.source_end);
+        let end = self.status.end;
+        let source_end = self.status.source_end;
         self.status.lag_records = if source_end < 0 { -1 } else { source_end.saturating_sub(end).max(0) };
         self.has_reached |= (0..=end).contains(&source_end);
         while self.ahead.pop_front_if(|(seen, _)| *seen <= end).is_some() {

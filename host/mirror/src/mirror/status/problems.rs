@@ -242,7 +242,8 @@ mod tests {
     /// Returns the reports of each check: begun or solved, the state, the number of partitions, and the
     /// reason.
     fn reported(looks: &[Uncopied]) -> Vec<Vec<(bool, State, usize, String)>> {
-        let (mut problems, now) = (Problems::default(), Instant::now());
+        let mut problems = Problems::default();
+        let now = Instant::now();
         let event = |event| match event {
             Event::Problem(problem) => (true, problem.state, problem.partitions, problem.reason),
             Event::Solved(problem) => (false, problem.state, problem.partitions, problem.reason),
@@ -266,10 +267,8 @@ mod tests {
             Uncopied::new(),
         ];
         let reason = || "a:1 is silent".to_owned();
-        let (begun, solved) = (
-            vec![(true, State::SourceUnreachable, 50, reason())],
-            vec![(false, State::SourceUnreachable, 50, reason())],
-        );
+        let begun = vec![(true, State::SourceUnreachable, 50, reason())];
+        let solved = vec![(false, State::SourceUnreachable, 50, reason())];
         let none = Vec::new;
         assert_eq!(reported(&looks), [none(), none(), begun, none(), none(), none(), solved, none()]);
     }

@@ -191,7 +191,8 @@ impl StatusRegistry {
     /// Adds a note about an action that fails and is retried, unless there is an outage, which is already
     /// reported. An existing note is updated without an event.
     pub(in crate::mirror) fn fails(&self, section: Kind, why: &dyn std::fmt::Display) {
-        let (what, kind) = (action(section), NoteKind::Failure(section));
+        let what = action(section);
+        let kind = NoteKind::Failure(section);
         tracing::debug!(what, %why, "there will be another attempt");
         let is_outage = lock(&self.partitions).values().any(|handle| handle.state().is_outage());
         if is_outage {
@@ -250,7 +251,8 @@ impl StatusRegistry {
 
     /// Does the same as [`Self::uncopied`], with the state and the item of each partition.
     pub(in crate::mirror) fn uncopied_items(&self) -> BTreeMap<Partition, (State, Item)> {
-        let (uncopied, cells) = (self.uncopied(), lock(&self.partitions));
+        let uncopied = self.uncopied();
+        let cells = lock(&self.partitions);
         let with_item = |(of, status): (Partition, PartitionStatus)| {
             cells.get(&of).map(|handle| (of, (status.state, handle.item())))
         };

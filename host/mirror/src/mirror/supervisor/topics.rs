@@ -114,7 +114,8 @@ impl Topics {
     pub(super) fn begin_new_partitions(&mut self, info: &TopicInfo) {
         let Some(known) = self.known.get_mut(&info.name) else { return };
         known.stage = if known.topic.is_promoted() { Stage::Promoted } else { Stage::Current };
-        let (begun, held) = (known.running, known.held.take());
+        let begun = known.running;
+        let held = known.held.take();
         let usable = held.as_ref().map_or(i32::MAX, |held| held.1).min(count(info));
         known.running = begun.max(usable);
         (begun..usable).for_each(|index| self.begin(&info.name, index));
@@ -224,9 +225,10 @@ impl Topics {
     /// Updates the reports that the copies have. Returns false if a failure may pass. `is_retry` includes the reports
     /// that have failed since the last check.
     pub(super) async fn report(&mut self, is_retry: bool) -> bool {
-        let (uncopied, failed) =
-            (self.context.registry.uncopied_items(), self.context.registry.failed_groups_and_acls());
-        let (topic_sync, mut updates) = (self.context.topic_sync(), Vec::<BoxFuture<'_, bool>>::new());
+        let uncopied = self.context.registry.uncopied_items();
+        let failed = self.context.registry.failed_groups_and_acls();
+        let topic_sync = self.context.topic_sync();
+        let mut updates = Vec::<BoxFuture<'_, bool>>::new();
         for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
             let configs = known.configs.iter().filter(|item| item.name != ALL);
             let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));

@@ -204,7 +204,8 @@ impl Admin {
     }
 
     async fn connect(&self) -> Result<Open, Denied> {
-        let (addresses, mut last) = (&self.config.bootstrap, no_address());
+        let addresses = &self.config.bootstrap;
+        let mut last = no_address();
         let turn = addresses.iter().enumerate().cycle().skip(self.first.load(Ordering::Relaxed));
         for (number, address) in turn.take(addresses.len()) {
             match Connection::connect(address.as_str(), self.config.client.clone()).await {

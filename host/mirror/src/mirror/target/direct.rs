@@ -212,7 +212,8 @@ impl DirectTarget {
         changes: &'a [Change],
     ) -> BoxFuture<'a, Result<(), Denied>> {
         Box::pin(async move {
-            let (claims, store) = (&self.claims, &self.claims.store);
+            let claims = &self.claims;
+            let store = &self.claims.store;
             let Some(state) =
                 claims.states(&[topic]).await?.remove(topic).filter(|state| state.stage == Stage::Copy)
             else {

@@ -34,8 +34,8 @@ pub fn create_placeholders<'a>(
             wanted: &config.target_config,
             replicas: config.replication_factor,
         }));
-        let (admin, mut failures) =
-            (Target::new(config, Both { source: &source, target: &target }), BTreeMap::new());
+        let admin = Target::new(config, Both { source: &source, target: &target });
+        let mut failures = BTreeMap::new();
         let mut rest = new.as_slice();
         while !rest.is_empty() {
             // Checks are divided into requests by themselves.

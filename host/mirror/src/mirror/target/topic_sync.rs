@@ -211,7 +211,8 @@ impl TopicSync<'_> {
             return Ok(());
         }
         let unknown = id_text(Uuid::nil());
-        let (ours, theirs) = (configs.value(SOURCE_TOPIC_ID).unwrap_or(&unknown), id_text(topic.id));
+        let ours = configs.value(SOURCE_TOPIC_ID).unwrap_or(&unknown);
+        let theirs = id_text(topic.id);
         if ours == unknown {
             self.registry
                 .note(&topic.name, "the target's topic does not report the topic from which it was copied");

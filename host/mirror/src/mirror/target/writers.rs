@@ -31,7 +31,8 @@ impl Writers {
     pub(in crate::mirror) async fn open(&self, target: Target) -> Result<ExactPartition, ExactError> {
         let mut asked = JoinSet::new();
         for producer in &self.0 {
-            let (producer, target) = (producer.clone(), target.clone());
+            let producer = producer.clone();
+            let target = target.clone();
             asked.spawn(async move { producer.open(target).await });
         }
         let mut errors = Vec::new();

@@ -58,7 +58,8 @@ impl Compared {
         let newest = |history: &[EpochEntry]| history.last().map(|entry| entry.epoch);
         let has_own_leaders = newest(&histories.target) > newest(&histories.source);
         let scope = &Scope { to_the_end: scope.to_the_end && !has_own_leaders, ..*scope };
-        let (source, target) = (within(&histories.source, scope), within(&histories.target, scope));
+        let source = within(&histories.source, scope);
+        let target = within(&histories.target, scope);
         if has_own_leaders && scope.may_compact && source != target && is_thinned(&target, &source) {
             let note = "leader epochs begin later at the target, because its brokers have replicated a compacted log";
             return self.notes.push(note.to_owned());
@@ -140,7 +141,8 @@ mod tests {
         assert_eq!(epochs(&[(1, 0)], &[(1, 0), (3, 100)], &whole), (None, 0), "a new leader of the copy");
         assert_eq!(epochs(&[(1, 0), (4, 100)], &[(1, 0), (3, 100)], &whole), (None, 1), "one that gave way");
         assert_eq!(epochs(&[(1, 0), (2, 100)], &[(1, 0), (3, 100)], &whole), (None, 0), "new on both sides");
-        let (source, compacted) = ([(1, 0), (2, 30), (3, 50)], Scope { may_compact: true, ..whole });
+        let source = [(1, 0), (2, 30), (3, 50)];
+        let compacted = Scope { may_compact: true, ..whole };
         assert_eq!(epochs(&source, &[(1, 20), (3, 60), (300, 100)], &compacted), (None, 0), "a follower");
         assert_eq!(epochs(&source, &[(1, 20), (3, 40), (300, 100)], &compacted), (Some(10), 0));
         assert_eq!(epochs(&source, &[(1, 20), (3, 60), (300, 100)], &whole), (Some(10), 0));

@@ -77,7 +77,9 @@ impl Compared {
 
     fn same_producer(&mut self, source: &Producer, target: &Producer, scope: &Scope) {
         if !agree(source, target, scope) {
-            let (id, source, target) = (source.id, state(source), state(target));
+            let id = source.id;
+            let source = state(source);
+            let target = state(target);
             let what = format!("producer {id} differs: source {source}; target {target}");
             self.differences.push(Difference::new(None, what));
         }
@@ -146,7 +148,8 @@ mod tests {
     #[test]
     fn producers_that_both_sides_list_must_agree() {
         let open = |transaction_start| Producer { transaction_start, ..PRODUCER };
-        let (whole, cut) = (scope(0, 100, true), scope(10, 100, true));
+        let whole = scope(0, 100, true);
+        let cut = scope(10, 100, true);
         assert_eq!(found(&[PRODUCER], &[PRODUCER], &whole), (0, 0));
         assert_eq!(found(&[PRODUCER], &[Producer { last_sequence: 8, ..PRODUCER }], &whole), (1, 0));
         assert_eq!(found(&[PRODUCER], &[Producer { epoch: 1, ..PRODUCER }], &whole), (1, 0));
@@ -164,7 +167,8 @@ mod tests {
     fn a_producer_may_be_forgotten_unless_its_transaction_is_open() {
         let second = Producer { id: 2, ..PRODUCER };
         let open = Producer { transaction_start: 50, ..second };
-        let (whole, cut) = (scope(0, 100, true), scope(10, 100, true));
+        let whole = scope(0, 100, true);
+        let cut = scope(10, 100, true);
         for (more, scope, expected) in
             [(second, whole, (0, 1)), (open, whole, (1, 0)), (second, cut, (0, 0)), (open, cut, (0, 0))]
         {

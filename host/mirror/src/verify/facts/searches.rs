@@ -41,7 +41,9 @@ async fn search<L: Logs>(
             continue;
         }
         // A segment below the log start blocks every search until the broker removes it. The start may move meanwhile.
-        let (before, again, after) = (ask(logs, 0).await?, ask(logs, time).await?, ask(logs, 0).await?);
+        let before = ask(logs, 0).await?;
+        let again = ask(logs, time).await?;
+        let after = ask(logs, 0).await?;
         let what = format!("a search for time {time} skips the record at offset {theirs} at the target");
         match times::has_record(logs, Side::Target, theirs, time, false, scope).await {
             _ if again.is_some_and(|ours| ours <= theirs) => continue,

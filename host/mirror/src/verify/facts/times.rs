@@ -117,7 +117,8 @@ impl TimeMismatch {
                 |one| format!("{} (time {}, leader epoch {})", one.offset, one.timestamp, one.leader_epoch),
             )
         };
-        let (s, t) = (describe(self.listed.source), describe(self.listed.target));
+        let s = describe(self.listed.source);
+        let t = describe(self.listed.target);
         format!("the first offset at or after time {} differs: source {s}, target {t}", self.time)
     }
 }

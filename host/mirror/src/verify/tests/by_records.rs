@@ -31,8 +31,8 @@ fn copied(source: &Log, random: &mut Random) -> Log {
             continue;
         }
         for record in entry.records.iter().filter(|_| !entry.aborted) {
-            let (offset, timestamp) =
-                (entry.offset(record), if entry.stamped { entry.max_timestamp } else { record.timestamp });
+            let offset = entry.offset(record);
+            let timestamp = if entry.stamped { entry.max_timestamp } else { record.timestamp };
             let continues = |last: &Entry| last.marker.is_none() && last.last() + 1 == offset;
             if !copy.entries.last().is_some_and(continues) || random.one_in(4) {
                 let codec = Codec::ALL[random.index(5)];
@@ -55,7 +55,8 @@ fn by_records(source: &Log, target: &Log, rules: Rules) -> (Walked, Comparison) 
 
 /// Plants a difference, and returns its offset.
 fn plant(kind: usize, source: &Log, copy: &mut Log, random: &mut Random) -> Option<i64> {
-    let (offsets, index) = (copy.offsets(), random.index(copy.entries.len().max(1)));
+    let offsets = copy.offsets();
+    let index = random.index(copy.entries.len().max(1));
     let entry = copy.entries.get_mut(index).filter(|entry| entry.marker.is_some() == (kind == 5))?;
     let at = random.index(entry.records.len());
     let offset = entry.offset(&entry.records[at]);
@@ -68,7 +69,11 @@ fn plant(kind: usize, source: &Log, copy: &mut Log, random: &mut Random) -> Opti
             entry.aborted = true;
             return Some(entry.base);
         }
-        5 => (entry.marker, entry.transactional, entry.aborted) = (None, false, random.one_in(2)),
+        5 => {
+            entry.marker = None;
+            entry.transactional = false;
+            entry.aborted = random.one_in(2);
+        }
         _ => {
             let gap = Some(entry.last() + 1).filter(|gap| *gap < stable(source) && !offsets.contains(gap))?;
             entry.last_delta += 1;
@@ -99,7 +104,8 @@ proptest! {
     fn either_side_of_a_direct_copy_may_be_compacted(seed in any::<u64>()) {
         let mut random = Random::new(seed);
         let full = Log::random(&mut random);
-        let (copy, cleaned) = (copied(&full, &mut random), full.cleaned(&mut random));
+        let copy = copied(&full, &mut random);
+        let cleaned = full.cleaned(&mut random);
         prop_assert_eq!(by_records(&cleaned, &copy, Rules { records_to: Some(stable(&full)), ..RULES }).0, Walked::Equal);
         prop_assert_eq!(by_records(&full, &copied(&cleaned, &mut random), RULES).0, Walked::Equal);
     }

@@ -22,7 +22,8 @@ proptest! {
     fn independently_compacted_logs_are_equal(seed in any::<u64>()) {
         let mut random = Random::new(seed);
         let full = Log::random(&mut random);
-        let (source, mut target) = (cleaned(&full, &mut random), cleaned(&full, &mut random));
+        let source = cleaned(&full, &mut random);
+        let mut target = cleaned(&full, &mut random);
         target.entries.iter_mut().for_each(|entry| entry.horizon = entry.horizon.map(|horizon| horizon + 1));
         prop_assert_eq!(judge_both(&source, &target), Walked::Equal);
         let [source, target] = [source, target].map(|log| Bytes::from(log.bytes().concat()));
@@ -33,7 +34,8 @@ proptest! {
     fn a_lost_key_is_found_in_independently_compacted_logs(seed in any::<u64>(), kind in prop::sample::select(vec![3, 6])) {
         let mut random = Random::new(seed);
         let full = Log::random(&mut random);
-        let (source, target) = (cleaned(&full, &mut random), cleaned(&full, &mut random));
+        let source = cleaned(&full, &mut random);
+        let target = cleaned(&full, &mut random);
         if let Some((spoiled, at)) = planted::plant(kind, &full, &target, &mut random) {
             // A lost tombstone in the same batch revives an earlier record.
             prop_assert!(differs_at(&judge_both(&source, &spoiled)).is_some_and(|found| found <= at));

@@ -50,7 +50,8 @@ impl Entry {
     pub(super) fn bytes(&self) -> Vec<u8> {
         if let Some(commit) = self.marker.filter(|_| !self.records.is_empty()) {
             let kind = if commit { ControlType::Commit } else { ControlType::Abort };
-            let (key, value) = (verbatim_batch::marker_key(kind), verbatim_batch::marker_value(3));
+            let key = verbatim_batch::marker_key(kind);
+            let value = verbatim_batch::marker_value(3);
             let record = NewRecord::new(0, self.records[0].timestamp).key(&key).value(&value);
             return self.builder().record(record).build().unwrap();
         }
@@ -206,7 +207,8 @@ impl Log {
     pub(super) fn cleaned_behind(&self, copied: i64, random: &mut Random) -> Self {
         let stable = self.entries.iter().position(|entry| entry.unstable).unwrap_or(self.entries.len());
         let upto = self.whole_transactions(stable.min(random.index(self.entries.len() + 1)));
-        let (expired, retained) = (random.one_in(2), random.one_in(2));
+        let expired = random.one_in(2);
+        let retained = random.one_in(2);
         let mut last = BTreeMap::new();
         for entry in self.entries[..upto].iter().filter(|entry| !entry.aborted && entry.marker.is_none()) {
             last.extend(entry.records.iter().map(|record| (record.key, entry.offset(record))));

@@ -77,7 +77,9 @@ impl State {
         let pace = 1 + random.below(8);
         let cleanup = if random.one_in(3) { Cleanup::Compacts } else { Cleanup::Keeps };
         let is_odd = random.one_in(3);
-        let (written, left, sides) = (heads(&log), log.clone(), Both::default());
+        let written = heads(&log);
+        let left = log.clone();
+        let sides = Both::default();
         let mut state = Self { random, log, written, left, sides, pace, cleanup, is_odd, by_records: false };
         let all = state.log.entries.len();
         let is_old = state.random.one_in(2);
@@ -115,14 +117,16 @@ impl State {
         let written = self.written.iter().find(|head| head.batch.last() + 1 == end).cloned();
         let source = &mut self.sides.source;
         source.heads.extend(written);
-        (source.end, source.elected) = (end, false);
+        source.end = end;
+        source.elected = false;
     }
 
     /// Copies the next batch, the next epoch or the log start offset of the source.
     fn copy(&mut self) {
         let Both { source, target } = &mut self.sides;
         if target.heads.is_empty() {
-            (target.start, target.end) = (source.start, target.end.max(source.start));
+            target.start = source.start;
+            target.end = target.end.max(source.start);
         }
         if target.end < source.start {
             // The data was deleted before it was copied. A mirror stops in this case.
@@ -131,7 +135,8 @@ impl State {
         let next = source.heads.iter().find(|head| head.batch.last() >= target.end).cloned();
         match next {
             Some(head) => {
-                (target.end, target.elected) = (head.batch.last() + 1, false);
+                target.end = head.batch.last() + 1;
+                target.elected = false;
                 target.heads.push(head);
             }
             None => {
@@ -190,7 +195,8 @@ impl State {
         let stand = self.sides.of(side);
         let known = self.log.entries.iter().filter(|entry| stand.has(entry));
         let next = self.next(side).filter(|_| stand.elected);
-        let (mut entries, mut end): (Vec<EpochEntry>, i64) = (Vec::new(), 0);
+        let mut entries: Vec<EpochEntry> = Vec::new();
+        let mut end: i64 = 0;
         for entry in known.chain(next) {
             if entries.last().is_none_or(|last| last.epoch < entry.epoch) {
                 entries.push(EpochEntry { epoch: entry.epoch, start: end });
@@ -204,7 +210,8 @@ impl State {
     }
 
     fn producers(&self, side: Side) -> Vec<Producer> {
-        let (stand, open) = (self.sides.of(side), self.open(side));
+        let stand = self.sides.of(side);
+        let open = self.open(side);
         let mut producers: BTreeMap<i64, Producer> = BTreeMap::new();
         for (index, entry) in self.log.entries.iter().enumerate().filter(|(_, entry)| stand.has(entry)) {
             let Some((id, sequence)) = entry.producer else { continue };
@@ -254,7 +261,9 @@ impl Logs for Moving {
     type Feed = MovingFeed;
 
     fn open(&self, side: Side, range: Range, stable: i64) -> MovingFeed {
-        let (at, within, begun) = (range.from, BTreeMap::new(), Vec::new());
+        let at = range.from;
+        let within = BTreeMap::new();
+        let begun = Vec::new();
         MovingFeed { logs: self.clone(), side, at, to: range.to, stable, head: None, within, begun }
     }
 
@@ -338,7 +347,8 @@ impl Feed for MovingFeed {
     fn pass(&mut self) {
         let Some(Head { batch, aborted, .. }) = self.head.take() else { return };
         self.at = batch.last() + 1;
-        let (id, first) = (batch.header.producer_id, batch.header.base_offset);
+        let id = batch.header.producer_id;
+        let first = batch.header.base_offset;
         if batch.header.attributes.is_control() {
             self.within.remove(&id);
         } else if aborted && self.within.insert(id, first).is_none() {
@@ -424,7 +434,8 @@ fn planted(seed: u64) -> Option<(PartitionReport, i64, i64)> {
     let copied = state.sides.target.heads.len();
     let at = state.random.index(copied.max(1));
     let batch = &mut state.sides.target.heads.get_mut(at)?.batch;
-    let (base, last) = (batch.header.base_offset, batch.last());
+    let base = batch.header.base_offset;
+    let last = batch.last();
     let mut bytes = batch.bytes.to_vec();
     verbatim_batch::place(&mut bytes, base, batch.header.leader_epoch + 1).unwrap();
     *batch = Batch { header: Header::read(&bytes).unwrap(), bytes: bytes.into() };
@@ -433,7 +444,9 @@ fn planted(seed: u64) -> Option<(PartitionReport, i64, i64)> {
 
 #[test]
 fn most_changing_logs_have_a_verdict() {
-    let (mut verdicts, mut lies, mut reasons) = (BTreeMap::new(), 0, Vec::new());
+    let mut verdicts = BTreeMap::new();
+    let mut lies = 0;
+    let mut reasons = Vec::new();
     for seed in 0..300 {
         let report = verified(State::new(seed));
         *verdicts.entry(report.verdict.to_string()).or_insert(0) += 1;

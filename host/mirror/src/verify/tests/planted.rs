@@ -100,11 +100,15 @@ fn add_batch(full: &Log, log: &mut Log, random: &mut Random) -> Option<i64> {
         return None;
     }
     let mut extra = full.entries.iter().find(|entry| is_data(entry))?.clone();
-    (extra.base, extra.last_delta) = (base, 0);
+    extra.base = base;
+    extra.last_delta = 0;
     extra.records.truncate(1);
     let record = &mut extra.records[0];
-    (record.delta, record.key, record.value) = (0, Some(77), Some(1));
-    (extra.transactional, extra.producer) = (false, None);
+    record.delta = 0;
+    record.key = Some(77);
+    record.value = Some(1);
+    extra.transactional = false;
+    extra.producer = None;
     log.entries.insert(index, extra);
     Some(base)
 }

@@ -53,11 +53,14 @@ impl Twins {
 
     /// Redacts a batch within the limits for modules: drops some records and changes others.
     fn redact(&mut self, index: usize, random: &mut Random) {
-        let (drop_in, mut count, mut first) = (1 + random.below(3), Redaction::default(), None);
+        let drop_in = 1 + random.below(3);
+        let mut count = Redaction::default();
+        let mut first = None;
         let batch = remade(&self.source[index].batch, |header, records| {
             let mut left = Vec::new();
             for mut mine in records.drain(..) {
-                let (dropped, changed) = (random.one_in(drop_in), random.one_in(3));
+                let dropped = random.one_in(drop_in);
+                let changed = random.one_in(3);
                 count.records_dropped += u64::from(dropped);
                 count.records_changed += u64::from(changed && !dropped);
                 if dropped || changed {
@@ -237,7 +240,8 @@ fn both_together_are_undecided() {
     let rules = Rules { may_compact: true, ..ACCEPTED };
     // In the same batch, or in a batch before or after the other one. The module masks or drops records.
     for (compacted, redacted) in [(0, 0), (0, 1), (1, 0)] {
-        let (mut source, target) = (heads(&full), heads(&full));
+        let mut source = heads(&full);
+        let target = heads(&full);
         // The record with key 9, which the last batch supersedes.
         source[compacted].batch = remade(&source[compacted].batch, |header, records| {
             records.remove(1);

@@ -71,7 +71,8 @@ impl Profile {
 /// Returns the settings of a profile in one file, if it exists. In a `config` file, all profiles except the
 /// default one have the prefix `profile`.
 fn section(text: &str, wanted: &str, is_config: bool) -> Option<HashMap<String, Secret>> {
-    let (mut found, mut is_wanted) = (None, false);
+    let mut found = None;
+    let mut is_wanted = false;
     for line in text.lines().filter(|line| !line.starts_with(['#', ';'])) {
         if let Some((title, _)) = line.strip_prefix('[').and_then(|title| title.split_once(']')) {
             let title = title.trim();

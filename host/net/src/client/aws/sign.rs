@@ -23,7 +23,8 @@ pub(super) struct Request<'a> {
 impl Request<'_> {
     /// Returns the parameters together with those of the signature.
     pub(super) fn sign(self, credentials: &Credentials) -> Vec<(&'static str, String)> {
-        let (region, service) = (self.region, self.service);
+        let region = self.region;
+        let service = self.service;
         let time = humantime::format_rfc3339_seconds(self.at).to_string().replace(['-', ':'], "");
         let date = time.split('T').next().unwrap_or_default();
         let scope = format!("{date}/{region}/{service}/aws4_request");
@@ -38,7 +39,8 @@ impl Request<'_> {
         let token = credentials.token.iter().map(|token| ("X-Amz-Security-Token", token.0.clone()));
         parameters.extend(token);
         parameters.sort();
-        let (query, host) = (query(&parameters), self.host);
+        let query = query(&parameters);
+        let host = self.host;
         let canonical = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", hash(""));
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hash(&canonical));
         let secret = format!("AWS4{}", credentials.secret.0).into_bytes();

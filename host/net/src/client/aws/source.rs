@@ -73,7 +73,8 @@ impl Source {
 
     /// Follows references between profiles to one with keys, then assumes their roles in reverse order.
     async fn of_profile(&self, name: &str) -> Result<Option<Credentials>, Failure> {
-        let (mut roles, mut name) = (Vec::new(), name.to_owned());
+        let mut roles = Vec::new();
+        let mut name = name.to_owned();
         let profile = loop {
             let profile = self.environment.read_profile(&name)?;
             let profile = profile.ok_or_else(|| format!("there is no profile `{name}`"))?;

@@ -78,7 +78,8 @@ fn a_server() -> String {
     let address = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
         for mut stream in listener.incoming().map_while(Result::ok) {
-            let (mut request, mut bytes) = (String::new(), [0; 8_192]);
+            let mut request = String::new();
+            let mut bytes = [0; 8_192];
             while !request.contains("\r\n\r\n") || request.starts_with("POST") && !request.ends_with("=jwt") {
                 let read = stream.read(&mut bytes).unwrap();
                 assert!(read > 0, "{request}");
@@ -119,7 +120,8 @@ fn response(request: &str) -> String {
             let query = if path == "/" { request } else { path };
             let value = |name: &str| query.split_once(&format!("{name}="))?.1.split(['&', ' ']).next();
             let by = value("X-Amz-Credential").or(value("WebIdentityToken")).unwrap();
-            let (by, role) = (by.split("%2F").next().unwrap(), value("RoleArn").unwrap());
+            let by = by.split("%2F").next().unwrap();
+            let role = value("RoleArn").unwrap();
             if role == "denied" {
                 return "<E><Error><Code>AccessDenied</Code><Message>geheim</Message></Error></E>".to_owned();
             }
@@ -143,12 +145,15 @@ const SHARED: &str =
 
 #[tokio::test]
 async fn credentials_are_found_where_amazons_programs_look() {
-    let (folder, server) = (tempfile::tempdir().unwrap(), a_server());
+    let folder = tempfile::tempdir().unwrap();
+    let server = a_server();
     let file = |name: &str, text: &str| {
         fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name).display().to_string()
     };
-    let (config, shared, jwt) = (file("c", CONFIG), file("s", SHARED), file("t", "jwt\n"));
+    let config = file("c", CONFIG);
+    let shared = file("s", SHARED);
+    let jwt = file("t", "jwt\n");
     let container = (format!("{server}/container"), file("a", "of-the-container\n"));
     let files = [("AWS_CONFIG_FILE", config.as_str()), ("AWS_SHARED_CREDENTIALS_FILE", &shared)];
     let keys = [("AWS_ACCESS_KEY_ID", "ENV"), ("AWS_SECRET_ACCESS_KEY", "s")];
@@ -198,8 +203,10 @@ async fn credentials_are_found_where_amazons_programs_look() {
 #[tokio::test]
 async fn only_outages_of_the_services_are_temporary() {
     let server = a_server();
-    let (busy, old) = (format!("{server}/busy"), format!("{server}/v1"));
-    let (instance, container) = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    let busy = format!("{server}/busy");
+    let old = format!("{server}/v1");
+    let instance = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
+    let container = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
     let role = |name| format!("awsRoleArn={name} awsRoleAccessKeyId=k awsRoleSecretAccessKey=s");
     let found = async |options: &str, one: (&str, &str), two: (&str, &str)| {
         let variables = [("AWS_ENDPOINT_URL_STS", server.as_str()), (instance, &server), one, two];

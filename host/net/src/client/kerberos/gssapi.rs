@@ -196,7 +196,8 @@ impl Library {
     /// # Safety
     /// `call` leaves the buffer empty, or lets the library fill it.
     unsafe fn raw(&self, call: impl FnOnce(*mut u32, Out) -> u32) -> (u32, u32, Vec<u8>) {
-        let (mut minor, mut buffer) = (0, Buffer::of(&[]));
+        let mut minor = 0;
+        let mut buffer = Buffer::of(&[]);
         let major = call(&raw mut minor, &raw mut buffer);
         if buffer.value.is_null() {
             return (major, minor, Vec::new());
@@ -241,7 +242,8 @@ impl Name {
             NameType::Principal => PRINCIPAL,
             NameType::Service => SERVICE,
         });
-        let (text, mut name) = (Buffer::of(text.as_bytes()), Self(library, null_mut()));
+        let text = Buffer::of(text.as_bytes());
+        let mut name = Self(library, null_mut());
         // SAFETY: The library copies the text and the type.
         unsafe { library.call(|minor, _| (library.import_name)(minor, &text, &kind, &mut name.1)) }?;
         Ok(name)
@@ -271,8 +273,10 @@ impl Credential {
         let store = if store.is_empty() { null() } else { &raw const options };
         let kerberos = Oid::of(KERBEROS);
         let mechanisms = OidSet { count: 1, elements: &kerberos };
-        let (client, mut credential) = (client.map_or(null_mut(), |name| name.1), Self(library, null_mut()));
-        let (acquire, no) = (library.acquire_cred_from, null_mut());
+        let client = client.map_or(null_mut(), |name| name.1);
+        let mut credential = Self(library, null_mut());
+        let acquire = library.acquire_cred_from;
+        let no = null_mut();
         // SAFETY: All pointers refer to values that outlive the call, and the library copies what it keeps.
         unsafe {
             library.call(|minor, _| {
@@ -296,10 +300,14 @@ impl Context {
     /// Processes a token of the broker, which is empty at first, and returns the next one for it. The first step may wait for
     /// the KDC.
     pub(super) fn step(&mut self, token: &[u8]) -> Result<Vec<u8>, Status> {
-        let (Credential(library, credential), broker) = (&self.credential, self.broker.1);
-        let (token, kerberos, flags, no) =
-            (Buffer::of(token), Oid::of(KERBEROS), MUTUAL | INTEGRITY, null_mut());
-        let (init, context) = (library.init_sec_context, &raw mut self.handle);
+        let Credential(library, credential) = &self.credential;
+        let broker = self.broker.1;
+        let token = Buffer::of(token);
+        let kerberos = Oid::of(KERBEROS);
+        let flags = MUTUAL | INTEGRITY;
+        let no = null_mut();
+        let init = library.init_sec_context;
+        let context = &raw mut self.handle;
         // SAFETY: The handles are valid or, for a new context, null. The library copies the mechanism, and keeps no pointer to the token.
         let (major, token) = unsafe {
             library.call(|minor, out| {
@@ -312,7 +320,8 @@ impl Context {
 
     /// Signs a message.
     pub(super) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Status> {
-        let (library, message) = (self.credential.0, Buffer::of(message));
+        let library = self.credential.0;
+        let message = Buffer::of(message);
         // SAFETY: The handle is valid or null, which the library refuses. It only reads the message.
         Ok(unsafe {
             library.call(|minor, out| (library.wrap)(minor, self.handle, 0, 0, &message, null_mut(), out))
@@ -325,7 +334,8 @@ impl Context {
         // The library rotates the bytes of some messages in place.
         let mut copy = message.to_vec();
         let message = Buffer { length: copy.len(), value: copy.as_mut_ptr(), bytes: PhantomData };
-        let (library, no) = (self.credential.0, null_mut());
+        let library = self.credential.0;
+        let no = null_mut();
         // SAFETY: The handle is valid or null, which the library refuses. The copy outlives the call.
         Ok(unsafe { library.call(|minor, out| (library.unwrap)(minor, self.handle, &message, out, no, no)) }?
             .1)

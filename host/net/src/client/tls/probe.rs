@@ -128,8 +128,9 @@ fn chosen(mut messages: &[u8]) -> Option<Chosen> {
     }
     messages = messages.strip_prefix(&[SERVER_HELLO])?;
     let mut hello = sized(&mut messages, 3)?;
-    let (version, _random, _session) =
-        (hello.try_get_u16().ok()?, hello.split_off(..32)?, sized(&mut hello, 1)?);
+    let version = hello.try_get_u16().ok()?;
+    let _random = hello.split_off(..32)?;
+    let _session = sized(&mut hello, 1)?;
     messages = messages.strip_prefix(&[CERTIFICATE])?;
     let certificate = sized(&mut sized(&mut sized(&mut messages, 3)?, 3)?, 3)?;
     let unsupported_key = tls::unsupported_key(&tls::parse(certificate).ok()?);

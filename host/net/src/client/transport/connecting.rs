@@ -62,7 +62,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_further_attempt_replaces_only_a_silent_one() {
-        let (dropped, accepted, refused) = ((3_000, true), (1, true), (1, false));
+        let dropped = (3_000, true);
+        let accepted = (1, true);
+        let refused = (1, false);
         assert_eq!(deciding(1, &[dropped, dropped, refused, accepted]).await, Ok(3));
         assert_eq!(deciding(0, &[dropped, accepted]).await, Ok(0));
         assert_eq!(deciding(1, &[(100, true), accepted]).await, Ok(0));

@@ -42,7 +42,8 @@ pub(super) fn is_pkcs8(der: &[u8]) -> bool {
 pub(super) fn pkcs8(der: &[u8], passwords: &Passwords) -> Result<PrivateKeyDer<'static>, Unreadable> {
     let info =
         EncryptedPrivateKeyInfo::from_der(der).map_err(|_| Unreadable::because("its key is damaged"))?;
-    let (password, data) = (passwords.of_keys()?, info.encrypted_data.as_bytes());
+    let password = passwords.of_keys()?;
+    let data = info.encrypted_data.as_bytes();
     let scheme = info.encryption_algorithm.oid.to_string();
     let parameters = || {
         let parameters = info.encryption_algorithm.parameters.as_ref();

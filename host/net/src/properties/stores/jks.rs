@@ -47,7 +47,9 @@ impl<'a> Reader<'a> {
         self.names_types = self.number().filter(|version| matches!(version, 1 | 2))? == 2;
         let mut held = StoreContents::default();
         for _ in 0..self.number()? {
-            let (kind, _alias, _created) = (self.number()?, self.text()?, self.take(size_of::<u64>())?);
+            let kind = self.number()?;
+            let _alias = self.text()?;
+            let _created = self.take(size_of::<u64>())?;
             match kind {
                 PRIVATE_KEY => {
                     let der = encryption::pkcs8(self.bytes()?, passwords);

@@ -25,13 +25,15 @@ pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<StoreCo
 }
 
 fn sections(text: &str, passwords: &Passwords) -> Result<StoreContents, Unreadable> {
-    let (mut held, mut other) = (StoreContents::default(), None);
+    let mut held = StoreContents::default();
+    let mut other = None;
     let parts = text.split("--").map(|part| part.trim_matches('-')).filter(|part| !part.is_empty());
     let mut parts = parts.map(|part| part.split_whitespace().collect::<Vec<_>>());
     while let Some(part) = parts.next() {
         let ["BEGIN", label @ ..] = part.as_slice() else { continue };
         let label = label.join(" ");
-        let (body, end) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let body = parts.next().unwrap_or_default();
+        let end = parts.next().unwrap_or_default();
         if end.first() != Some(&"END") {
             return Err(Unreadable::because("a section of PEM has no END line; copy the whole text again"));
         }
@@ -82,7 +84,8 @@ fn of_other(label: &str) -> &'static str {
 
 /// Reads certificates, a key or a list of revoked certificates in DER, or returns `None` for another format.
 pub(super) fn read_der(bytes: &[u8], passwords: &Passwords) -> Option<StoreContents> {
-    let (mut held, mut rest) = (StoreContents::default(), bytes);
+    let mut held = StoreContents::default();
+    let mut rest = bytes;
     while let Ok((after, certificate)) = x509_parser::parse_x509_certificate(rest) {
         held.certificates.push(certificate.as_raw().to_vec().into());
         rest = after;

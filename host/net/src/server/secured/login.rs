@@ -234,7 +234,8 @@ impl Login {
         }
         let lifetime = lifetime.into_iter().chain(self.session_max).min();
         self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        (self.principal, self.is_complete) = (principal, true);
+        self.principal = principal;
+        self.is_complete = true;
         Ok(lifetime)
     }
 }

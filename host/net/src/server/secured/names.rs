@@ -39,7 +39,8 @@ impl Rules {
     fn parse(text: &str) -> Option<Self> {
         // The name of a group in a replacement would otherwise include the letters after its number.
         let groups = Regex::new(r"\$(\d+)").ok()?;
-        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        let mut rules = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let after;
             if let Some(other) = rest.strip_prefix("DEFAULT") {

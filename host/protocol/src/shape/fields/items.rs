@@ -40,7 +40,8 @@ impl<'a> Item<'a> {
 impl Fields {
     /// Returns `None` if the array is null, or this version lacks it.
     pub fn items(&self, names: &[&str]) -> Option<Vec<Item<'_>>> {
-        let (Array { kind, elements, .. }, body) = (self.array(names)?, self.frame.get(self.body..)?);
+        let Array { kind, elements, .. } = self.array(names)?;
+        let body = self.frame.get(self.body..)?;
         elements.into_iter().map(|place| Some(Item { of: self, kind, bytes: body.get(place)? })).collect()
     }
 

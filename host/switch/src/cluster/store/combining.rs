@@ -60,7 +60,8 @@ mod tests {
 
     /// Writes each key from one second until another. A request takes ten seconds, and fails if it has the key `!`.
     async fn run(writes: &[(&str, u64, u64)]) -> (Vec<String>, Vec<Option<bool>>) {
-        let (combiner, requests) = (&Combiner::default(), &Mutex::new(Vec::new()));
+        let combiner = &Combiner::default();
+        let requests = &Mutex::new(Vec::new());
         let send = |entries: Vec<Entry>| async move {
             let keys = String::from_iter(entries.into_iter().map(|(key, _)| key));
             lock(requests).push(keys.clone());

@@ -64,7 +64,8 @@ impl Content {
     pub(super) fn apply(&mut self, Read { changes, is_whole, position }: Read<Changes>) {
         if is_whole {
             self.records.clear();
-            (self.revision, self.changes) = (0, self.changes + 1);
+            self.revision = 0;
+            self.changes = self.changes + 1;
         }
         for (key, (offset, value)) in changes.0 {
             self.changes += u64::from(!key.starts_with(PREFIX));
@@ -76,7 +77,8 @@ impl Content {
                 None => self.records.remove(&key),
             };
         }
-        (self.position, self.read_at) = (Some(position), Some(Instant::now()));
+        self.position = Some(position);
+        self.read_at = Some(Instant::now());
     }
 
     pub(crate) fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Record)> {

@@ -33,10 +33,11 @@ impl Store {
         if self.is_missing().await? {
             self.create().await?;
         }
-        let (mut patience, find) = (Patience::default(), async || {
+        let mut patience = Patience::default();
+        let find = async || {
             self.reading.partition(&partition(), true).await?;
             self.reading.topic_configs(TOPIC).await
-        });
+        };
         while let Err(error) = find().await {
             ensure!(error.is_temporary() && patience.waits().await, self.explained(&error));
         }
@@ -117,7 +118,8 @@ impl Store {
             .map(ErrorCode::number)
             .contains(&created.error_code)
         {
-            let (error, text) = (describe(created.error_code), created.error_message.unwrap_or_default());
+            let error = describe(created.error_code);
+            let text = created.error_message.unwrap_or_default();
             bail!(
                 "cannot create the topic {TOPIC}: grant the user of --command-config Create on it, or create it with one partition and cleanup.policy=compact: {error}: {text}"
             );

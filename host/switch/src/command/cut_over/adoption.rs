@@ -130,10 +130,12 @@ impl CutOver {
     /// Sends InitProducerId to the target for each transactional id that has no producer there yet. Any instance that
     /// starts at the target later fences this producer.
     pub(super) async fn adopt(&self, all: &BTreeMap<String, Transaction>) -> anyhow::Result<()> {
-        let (target, due) = (&self.target, self.unadopted(all));
+        let target = &self.target;
+        let due = self.unadopted(all);
         let more = (1..due.len().div_ceil(PER_CONNECTION).min(CONNECTIONS_MAX))
             .map(|_| Cluster::new(target.cluster.config().clone()));
-        let (clients, mut asked) = (Vec::from_iter(more.chain([target.cluster.clone()])), Vec::new());
+        let clients = Vec::from_iter(more.chain([target.cluster.clone()]));
+        let mut asked = Vec::new();
         for (node, names) in target.by_coordinator(&due).await? {
             asked.extend(
                 names

@@ -25,7 +25,8 @@ impl CutOver {
     /// Empties the groups at the source after a switch, and waits for them at the target. Returns their problems.
     pub fn follow_groups(&self) -> BoxFuture<'_, anyhow::Result<Vec<String>>> {
         Box::pin(async move {
-            let (begun, present) = (Instant::now(), self.present_era().await?);
+            let begun = Instant::now();
+            let present = self.present_era().await?;
             ensure!(
                 self.has_moved(&self.home.read_route().await?)?,
                 "the gateways serve {}",
@@ -86,7 +87,8 @@ impl CutOver {
 
     /// Describes the gateways that have taken part in this command's hold, and do not arrive in this era.
     async fn await_gateways(&self, era: u16) -> anyhow::Result<Option<String>> {
-        let (begun, own) = (Instant::now(), lock(&self.progress).route.clone());
+        let begun = Instant::now();
+        let own = lock(&self.progress).route.clone();
         let mut awaited = BTreeSet::from_iter(
             self.reports(&own)?.into_iter().filter(|_| own.attempt.era == era).map(|report| report.address),
         );

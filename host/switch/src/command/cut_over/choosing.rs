@@ -52,7 +52,8 @@ impl CutOver {
                     self.target.address(),
                     self.source.address()
                 );
-                (self.home, route) = (Arc::clone(&self.target), theirs);
+                self.home = Arc::clone(&self.target);
+                route = theirs;
             } else if route.stage == Stage::Left {
                 return Ok(None);
             }
@@ -64,9 +65,10 @@ impl CutOver {
             let look = self.look(&route, &Selection::new(&mirror.exclude, &[])).await?;
             let listed = look.at_source.iter().map(|topic| (topic.name.as_str(), topic.internal));
             let selected = Selection::new(&mirror.topics, &mirror.exclude).select(listed).topics;
-            (self.order, self.placed) =
-                (self.order(&route, &look, &selected, request.is_back)?, route.placed.clone());
-            (self.placement, self.template) = (look.situation.placement.clone(), Template::of(mirror));
+            self.order = self.order(&route, &look, &selected, request.is_back)?;
+            self.placed = route.placed.clone();
+            self.placement = look.situation.placement.clone();
+            self.template = Template::of(mirror);
             let Some(mut movement) = self.movement_of(request, &look.situation).await? else {
                 return Ok(None);
             };
@@ -79,7 +81,8 @@ impl CutOver {
             if movement.moving_set.moves_route() {
                 self.home = Arc::clone(&self.source);
             }
-            (self.moving_set, self.movement) = (movement.moving_set.clone(), Some(movement.clone()));
+            self.moving_set = movement.moving_set.clone();
+            self.movement = Some(movement.clone());
             Ok(Some(movement))
         })
     }
@@ -108,8 +111,8 @@ impl CutOver {
         else {
             return Ok(None);
         };
-        let (Placement { division, last_return, .. }, id) =
-            (self.target.placement(&theirs)?, self.source.id().await?);
+        let Placement { division, last_return, .. } = self.target.placement(&theirs)?;
+        let id = self.source.id().await?;
         let other = division.map(|division| division.cluster).or(last_return.map(|last| last.from));
         Ok((other.as_ref() == Some(id)).then_some(theirs))
     }
@@ -119,8 +122,10 @@ impl CutOver {
         request: &WaveRequest<'_>,
         situation: &Situation,
     ) -> anyhow::Result<Option<Movement>> {
-        let (Placement { ahead, division, .. }, choice) = (&situation.placement, request.wave.as_ref());
-        let (target, from) = (self.target.id().await?, self.source.address());
+        let Placement { ahead, division, .. } = &situation.placement;
+        let choice = request.wave.as_ref();
+        let target = self.target.id().await?;
+        let from = self.source.address();
         if Arc::ptr_eq(&self.home, &self.target) {
             return situation.retreat(choice, self.is_return_complete(&situation.placement));
         }
@@ -160,8 +165,10 @@ impl CutOver {
         let Self { source, target, home, .. } = self;
         let (at_source, at_target) =
             tokio::join!(source.cluster.topics(Topics::All), target.cluster.topics(Topics::All));
-        let (at_source, at_target) = (source.with_address(at_source)?, target.with_address(at_target)?);
-        let (placement, existing) = (home.placement(route)?, of_applications(&at_source));
+        let at_source = source.with_address(at_source)?;
+        let at_target = target.with_address(at_target)?;
+        let placement = home.placement(route)?;
+        let existing = of_applications(&at_source);
         let mut used = home.used_topics()?;
         let idle = used.iter().filter(|(_, is_idle)| **is_idle).map(|(name, _)| (name.as_str(), false));
         let dropped = excluded.select(idle).topics;
@@ -179,7 +186,8 @@ impl CutOver {
         selected: &BTreeSet<String>,
         is_back: bool,
     ) -> anyhow::Result<Waves> {
-        let (placement, mut observation) = (&look.situation.placement, look.situation.observation.clone());
+        let placement = &look.situation.placement;
+        let mut observation = look.situation.observation.clone();
         observation.accesses.retain(|one| !one.is_of_topic() || selected.contains(&one.name));
         let reports = self.home.reports()?.into_values().filter(|report| report.era == route.era);
         let clients = reports.flat_map(|report| report.clients).collect();
@@ -237,14 +245,15 @@ fn describe(
         movement.groups = situation.taken(&movement.moving_set, Resource::Group, groups);
     }
     movement.other_groups = groups - &movement.groups;
-    let (placement, is_return) = (&situation.placement, movement.is_return());
+    let placement = &situation.placement;
+    let is_return = movement.is_return();
     let at_target = |resource, all: &BTreeSet<String>| match is_return {
         false => placement.names_away(resource),
         true if placement.division.is_none() => BTreeSet::new(),
         true => all - &placement.names_away(resource),
     };
-    (movement.target_topics, movement.target_groups) =
-        (at_target(Resource::Topic, &situation.existing), at_target(Resource::Group, groups));
+    movement.target_topics = at_target(Resource::Topic, &situation.existing);
+    movement.target_groups = at_target(Resource::Group, groups);
     movement.staying_topics = &(topics - &movement.target_topics) - &movement.topics;
     let seen = BTreeSet::from_iter(situation.observation.accesses.iter().map(|one| one.application.clone()));
     (movement.applications, movement.unseen) = match &movement.moving_set {

@@ -144,7 +144,8 @@ impl Findings {
             let Some(era) = leaving.era_of(Resource::Topic, &partition.topic) else { continue };
             // After a switch, older producers are the mirror's, or clients that have another id now. Neither bypasses a
             // gateway.
-            let (begun_ms, id) = (era.handover.at_ms, at_client(producer.id, era.number));
+            let begun_ms = era.handover.at_ms;
+            let id = at_client(producer.id, era.number);
             let is_unknown =
                 producer.id <= ASSIGNED_MAX && id.is_some_and(|id| !survey.used_producers.contains(&id));
             let age = survey.at_ms.abs_diff(producer.last_timestamp);
@@ -178,7 +179,8 @@ impl Findings {
     }
 
     fn add_group(&mut self, found: &FoundGroup) {
-        let (FoundGroup { group, protocol_type, bypassing, .. }, id) = (found, &found.group.id);
+        let FoundGroup { group, protocol_type, bypassing, .. } = found;
+        let id = &found.group.id;
         if !found.is_movable() {
             self.waits.push(format!(
                 "the {protocol_type} group {id} cannot move while it runs; stop its members for the cut-over"
@@ -263,7 +265,8 @@ mod tests {
             found.add_group(&FoundGroup { group, protocol_type: kind.to_owned(), ..FoundGroup::default() });
         }
         let transactions = [("sink", 0), ("shop", 59_000)].map(|(id, start_ms)| {
-            let (producer, state) = (Identity { id: 0, epoch: 0 }, "Ongoing".to_owned());
+            let producer = Identity { id: 0, epoch: 0 };
+            let state = "Ongoing".to_owned();
             (id.to_owned(), Transaction { producer, timeout_ms: 0, start_ms, state, partitions: Vec::new() })
         });
         found.add_long_transactions(&Survey {

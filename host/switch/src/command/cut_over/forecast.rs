@@ -101,7 +101,8 @@ impl Forecast {
 
     /// Describes a pause that would exceed the `hold`. That is shorter than the `accepted` one if a session limits it.
     pub(super) fn problem(&self, hold: Duration, accepted: Duration) -> Option<String> {
-        let ([source, target, size], pause) = (self.parts(self.topics), self.hold(self.topics));
+        let [source, target, size] = self.parts(self.topics);
+        let pause = self.hold(self.topics);
         let longer = if hold < accepted {
             "raise the shortest session.timeout.ms of the consumers"
         } else {
@@ -121,7 +122,8 @@ impl Forecast {
 
 /// Returns the shortest time in which a cluster names the leaders and configs of these topics.
 async fn describe(link: &ClusterLink, topics: &[String]) -> anyhow::Result<Duration> {
-    let (names, mut shortest) = (Vec::from_iter(topics.iter().map(String::as_str)), Duration::MAX);
+    let names = Vec::from_iter(topics.iter().map(String::as_str));
+    let mut shortest = Duration::MAX;
     for _ in 0..TRIES {
         let begun = Instant::now();
         link.with_address(tokio::try_join!(

@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn short_transactions_may_be_open_unless_their_application_has_long_ones() {
-        let (mut gap, zero) = (Gap::default(), Instant::now());
+        let mut gap = Gap::default();
+        let zero = Instant::now();
         let mut look = |second: u64, open: &[(&str, i64)]| {
             let all = open.iter().map(|&(id, start_ms)| {
                 let producer = Identity { id: 0, epoch: 0 };

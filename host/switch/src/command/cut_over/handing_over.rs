@@ -25,8 +25,10 @@ impl CutOver {
     }
 
     async fn write_handover(&self, scope: &Scope) -> anyhow::Result<()> {
-        let (Self { source, target, .. }, route) = (self, self.own_route().await?);
-        let (leaving, ids) = (self.leaving(&route)?, self.active_ids(&route));
+        let Self { source, target, .. } = self;
+        let route = self.own_route().await?;
+        let leaving = self.leaving(&route)?;
+        let ids = self.active_ids(&route);
         self.immovable_producers(&route).map_or(Ok(()), |reason| Err(anyhow::Error::msg(reason)))?;
         let names = Vec::from_iter(scope.topics.iter().cloned());
         let copies = async { target.with_address(target.cluster.topics(Topics::Named(&names)).await) };
@@ -65,8 +67,10 @@ impl CutOver {
         };
         let ((), placed) = tokio::try_join!(target.store.write(&handover), placed)?;
         let attempt = &mut lock(&self.progress).route.attempt;
-        (attempt.topics, attempt.era) = (scope.topics.clone(), era);
-        (attempt.arrival, attempt.placed) = (Some(arrival), placed);
+        attempt.topics = scope.topics.clone();
+        attempt.era = era;
+        attempt.arrival = Some(arrival);
+        attempt.placed = placed;
         Ok(())
     }
 

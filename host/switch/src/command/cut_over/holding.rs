@@ -28,7 +28,8 @@ impl CutOver {
     ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             let route = self.home.route()?;
-            let (leaving, mut since) = (self.leaving(&route)?, Instant::now());
+            let leaving = self.leaving(&route)?;
+            let mut since = Instant::now();
             lock(&self.progress).ends.extend(ends);
             lock(&self.progress).held = Some(since);
             self.advance(if self.active_ids(&route).is_empty() { Stage::Holding } else { Stage::Draining })

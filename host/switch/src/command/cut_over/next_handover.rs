@@ -25,7 +25,8 @@ pub(super) fn build(
 ) -> Handover {
     let new_ids = BTreeMap::from_iter(copies.iter().map(|copy| (&copy.name, copy.id.as_u128())));
     let topic_ids = source.topics.iter().filter_map(|topic| {
-        let (old, new) = (topic.id.as_u128(), *new_ids.get(&topic.name)?);
+        let old = topic.id.as_u128();
+        let new = *new_ids.get(&topic.name)?;
         let known = leaving.eras.iter().rev().find_map(|era| era.handover.topic_ids.get(&old));
         Some((new, known.copied().unwrap_or(if old == 0 { new } else { old })))
     });
@@ -79,7 +80,8 @@ fn transactors_of(
     adopted: &BTreeMap<String, (Identity, i32)>,
     is_of_era: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, Transactor> {
-    let (lasting, mut written) = (lasting(&last.handover, source), BTreeMap::<_, Vec<_>>::new());
+    let lasting = lasting(&last.handover, source);
+    let mut written = BTreeMap::<_, Vec<_>>::new();
     source.producers.iter().for_each(|one| written.entry(one.1.id).or_default().push(one));
     let all = source.transactions.iter().filter(|(name, _)| is_of_era(name)).filter_map(|(name, found)| {
         let known = last.transactor(name);
@@ -130,7 +132,8 @@ fn idempotent_sequences(
     is_of_era: impl Fn(&str) -> bool,
 ) -> BTreeMap<i64, Sequences> {
     let last = &era.handover;
-    let (lasting, mut all) = (lasting(last, source), last.sequences.clone());
+    let lasting = lasting(last, source);
+    let mut all = last.sequences.clone();
     all.retain(|_, topics| {
         topics.retain(|name, _| lasting.contains(name) && is_of_era(name));
         topics
@@ -168,8 +171,8 @@ fn lasting<'a>(last: &Handover, source: &'a Survey) -> BTreeSet<&'a String> {
 }
 
 fn after(producer: &Producer, at_ms: i64) -> Option<NextSequence> {
-    let (epoch, sequence) =
-        (producer.epoch.try_into().ok()?, producer.last_sequence.wrapping_add(1) & i32::MAX);
+    let epoch = producer.epoch.try_into().ok()?;
+    let sequence = producer.last_sequence.wrapping_add(1) & i32::MAX;
     Some(NextSequence { epoch, sequence, at_ms, timestamp: Some(producer.last_timestamp) })
 }
 

@@ -39,7 +39,8 @@ impl Patience {
     /// cause progress for ever.
     pub(super) fn note_progress(&mut self, now: Instant) {
         if now <= self.begun + SLOW_MAX {
-            (self.passing, self.lasting) = (None, None);
+            self.passing = None;
+            self.lasting = None;
         }
     }
 
@@ -52,7 +53,8 @@ impl Patience {
             Obstacle::Passing(reason) => (reason, *self.passing.get_or_insert(now), PASSING_MAX),
             Obstacle::Lasting(reason) => (reason, *self.lasting.get_or_insert(now), LASTING_MAX),
             Obstacle::Slow(reason) => {
-                (self.passing, self.lasting) = (None, None);
+                self.passing = None;
+                self.lasting = None;
                 (reason, self.begun, SLOW_MAX)
             }
         };

@@ -143,7 +143,8 @@ impl CutOver {
 
     /// Leaves out the gateways that no longer have a lease, and names those that have not answered.
     async fn absent_gateways(&self, route: &Route) -> anyhow::Result<Option<Obstacle>> {
-        let (has_expired, mut gone) = (self.time_in_step() > timings().lease_expiry(), self.home.reports()?);
+        let has_expired = self.time_in_step() > timings().lease_expiry();
+        let mut gone = self.home.reports()?;
         gone.retain(|_, report| report.era < route.era || has_expired && report.step < route.step);
         if !gone.is_empty() {
             // They may have forwarded requests without noting their transactional ids.
@@ -191,7 +192,8 @@ impl CutOver {
         route: &Route,
         scope: &Scope,
     ) -> anyhow::Result<Option<Obstacle>> {
-        let (leaving, busy) = (self.leaving(route)?, self.await_drained(route).await?);
+        let leaving = self.leaving(route)?;
+        let busy = self.await_drained(route).await?;
         let (mut found, survey) = self.examine(&leaving, route, &self.reports(route)?, scope).await?;
         found.problems.extend(self.immovable_producers(route));
         if !found.problems.is_empty() {

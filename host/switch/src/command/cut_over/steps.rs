@@ -16,7 +16,8 @@ impl CutOver {
     pub(super) async fn advance(&self, stage: Stage) -> anyhow::Result<()> {
         let next = {
             let progress = &mut *lock(&self.progress);
-            (progress.route, progress.advanced) = (progress.route.then(stage), None);
+            progress.route = progress.route.then(stage);
+            progress.advanced = None;
             progress.route.clone()
         };
         ensure!(self.home.propose(&next).await?, ENDED);

@@ -37,7 +37,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn work_takes_no_step_in_a_break_and_goes_on_after_a_short_one() {
         for (end_of_break, expected) in [(5, Some(vec![1, 5, 6])), (20, None)] {
-            let (begun, mut steps) = (Instant::now(), Vec::new());
+            let begun = Instant::now();
+            let mut steps = Vec::new();
             let work = async move {
                 for _ in 0..3 {
                     sleep(Duration::from_secs(1)).await;

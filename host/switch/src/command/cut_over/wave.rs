@@ -79,7 +79,8 @@ impl CutOver {
         };
         let Self { source, target, template, .. } = self;
         let (ours, theirs) = tokio::join!(Listing::of(source), Listing::of(target));
-        let (ours, theirs) = (ours?, theirs?);
+        let ours = ours?;
+        let theirs = theirs?;
         let due =
             ours.beyond(&theirs).filter(|topic| movement.staying_topics.contains(&topic.name)).collect();
         let failures = target
@@ -96,7 +97,8 @@ impl CutOver {
     /// Waits until the brokers have created the placeholders' logs. Otherwise that work would delay the config changes
     /// of the promotion, and lengthen the pause.
     async fn await_placeholders(&self, names: &[String]) -> anyhow::Result<()> {
-        let (target, mut last) = (&self.target, (0, Instant::now()));
+        let target = &self.target;
+        let mut last = (0, Instant::now());
         while last.1.elapsed() < STANDSTILL_MAX {
             let listed = target.with_address(target.cluster.topics(Topics::Named(names)).await)?;
             let led = listed.iter().flat_map(|topic| &topic.partitions).filter(|one| one.leader >= 0).count();
@@ -128,7 +130,8 @@ impl CutOver {
         }
         let groups = self.groups();
         let Look { situation, at_source, at_target } = needs.look;
-        let (read, mut ends) = (situation.observation.read_by(&groups), BTreeMap::new());
+        let read = situation.observation.read_by(&groups);
+        let mut ends = BTreeMap::new();
         for (link, mut topics) in [(&self.source, at_source), (&self.target, at_target)] {
             let is_owner = |topic| {
                 situation.placement.owner(Resource::Topic, topic).is_away != Arc::ptr_eq(link, &self.home)
@@ -164,7 +167,8 @@ impl CutOver {
         route: &Route,
         empty: MovedSet,
     ) -> anyhow::Result<Option<Placed>> {
-        let (link, era) = (if self.moving_set.moves_route() { &self.target } else { &self.home }, empty.era);
+        let link = if self.moving_set.moves_route() { &self.target } else { &self.home };
+        let era = empty.era;
         let (other, at_home) = if self.moving_set.is_return() {
             (&self.source, &look.at_target)
         } else {
@@ -182,8 +186,8 @@ impl CutOver {
         // Before the first wave, any claims are left over from an earlier migration.
         let claims = if self.placement.division.is_none() { link.store.removal(CLAIMS) } else { Vec::new() };
         // A fail-over at the other cluster must begin a later era.
-        let (records, latest) =
-            ([claims, self.announcements(), pieces].concat(), [entry(OTHER_ERA.to_owned(), &era)]);
+        let records = [claims, self.announcements(), pieces].concat();
+        let latest = [entry(OTHER_ERA.to_owned(), &era)];
         tokio::try_join!(link.store.write(&records), other.store.write(&latest))?;
         Ok(Some(placed))
     }
@@ -198,8 +202,8 @@ impl CutOver {
         let (MovingSet::Wave(share) | MovingSet::Rest(share)) = &self.moving_set else {
             return Placement::default();
         };
-        let (last, Movement { topics, number, .. }) =
-            (&situation.placement, self.movement.clone().unwrap_or_default());
+        let last = &situation.placement;
+        let Movement { topics, number, .. } = self.movement.clone().unwrap_or_default();
         let last_return = Some(Return {
             era: moved_set.era,
             from: division.cluster.clone(),
@@ -207,10 +211,12 @@ impl CutOver {
             topics,
             number,
         });
-        (moved_set.topics, moved_set.groups) = (share.topics.clone(), share.groups.clone());
+        moved_set.topics = share.topics.clone();
+        moved_set.groups = share.groups.clone();
         let moving_ids = self.used(Resource::TransactionalId, 0);
         if !self.moving_set.moves_route() {
-            (moved_set.applications, moved_set.transactional_ids) = (share.applications.clone(), moving_ids);
+            moved_set.applications = share.applications.clone();
+            moved_set.transactional_ids = moving_ids;
             last.moved_sets().filter(|one| share.eras.contains(&one.era)).for_each(|one| moved_set.add(one));
             return if share.is_return {
                 Placement { last_return, ..last.with_return(moved_set) }

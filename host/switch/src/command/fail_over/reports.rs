@@ -26,7 +26,8 @@ pub(super) struct Reports {
 
 impl Reports {
     pub(super) async fn collect(command: &FailOver<'_>, route: &Route) -> anyhow::Result<Self> {
-        let (link, begun) = (command.survivor, Instant::now());
+        let link = command.survivor;
+        let begun = Instant::now();
         let is_held = route.stage == Stage::Promoting;
         let first = link.reports()?;
         // Each gateway has confirmed the step before the promotion.

@@ -15,10 +15,12 @@ type Names<'a> = BTreeSet<(Resource, &'a str)>;
 impl Situation {
     /// Names all that transactions tie to a moving set, and that it would leave behind.
     pub(crate) fn broken_tie(&self, moving_set: &MovingSet) -> Option<Remediable> {
-        let (mut open, mut lacking) = (self.ties(moving_set), BTreeSet::new());
+        let mut open = self.ties(moving_set);
+        let mut lacking = BTreeSet::new();
         let taken =
             Names::from_iter(open.values().flatten().copied().filter(|name| self.takes(moving_set, *name)));
-        let (mut tied, mut causes) = (taken.clone(), BTreeSet::new());
+        let mut tied = taken.clone();
+        let mut causes = BTreeSet::new();
         while let Some((application, names)) =
             { open.extract_if(.., |_, names| !names.is_disjoint(&tied)).next() }
         {
@@ -62,7 +64,8 @@ impl Situation {
     /// Returns what the transactions of each application use at the source of a moving set.
     fn ties(&self, moving_set: &MovingSet) -> BTreeMap<&str, Names<'_>> {
         let is_from_away = moving_set.is_return() && !moving_set.moves_route();
-        let (mut all, accesses) = (BTreeMap::<_, Vec<_>>::new(), self.observation.accesses.iter());
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        let accesses = self.observation.accesses.iter();
         for access in accesses.filter(|one| one.operation != Operation::Read) {
             all.entry(access.application.as_str()).or_default().push(access);
         }

@@ -46,11 +46,13 @@ pub(crate) async fn read(
     leaving: &Leaving<'_>,
     readers: &BTreeSet<String>,
 ) -> anyhow::Result<(Vec<FoundGroup>, BTreeSet<String>)> {
-    let (link, home) = (leaving.source, leaving.home);
+    let link = leaving.source;
+    let home = leaving.home;
     let mut listing = link.with_address(link.cluster.list_groups().await)?;
     link.with_address(listing.failures.pop_first().map_or(Ok(()), |(_, error)| Err(error)))?;
     let mut used = leaving.used(Resource::Group);
-    let (known, mut by_node) = (home.used_since(Resource::Group, 0), BTreeMap::<_, Vec<_>>::new());
+    let known = home.used_since(Resource::Group, 0);
+    let mut by_node = BTreeMap::<_, Vec<_>>::new();
     for (id, listed) in &listing.groups {
         if listed.has_members && (used.contains(id) || readers.contains(id) && !known.contains(id)) {
             by_node.entry(listed.node).or_default().push((id.as_str(), listed.protocol.as_str()));
@@ -82,7 +84,10 @@ pub(crate) async fn read(
                 .get_key_value(&member.former_id)
                 .or_else(|| seen.get_key_value(*stand_ins.get(&member.former_id)?))
             {
-                Some((id, used)) => (member.id, member.classic) = (id.clone(), used.classic.clone()),
+                Some((id, used)) => {
+                    member.id = id.clone();
+                    member.classic = used.classic.clone();
+                }
                 None => bypassing.push(member.name().to_owned()),
             }
         }

@@ -34,7 +34,8 @@ impl<N: Copy + Ord> Graph<N> {
         let mut seen = BTreeSet::new();
         let finished = self.successors.keys().flat_map(|root| explore(&self.successors, *root, &mut seen));
         let finished = Vec::from_iter(finished);
-        let (mut seen, mut places) = (BTreeSet::new(), BTreeMap::<N, Place>::new());
+        let mut seen = BTreeSet::new();
+        let mut places = BTreeMap::<N, Place>::new();
         // In this order, each component follows all that lead to it.
         for (component, root) in finished.into_iter().rev().enumerate() {
             let members = explore(&self.predecessors, root, &mut seen);
@@ -50,7 +51,8 @@ impl<N: Copy + Ord> Graph<N> {
 /// Returns the new nodes that can be reached from the root, in the order in which a depth-first search leaves them.
 fn explore<N: Copy + Ord>(edges: &Edges<N>, root: N, seen: &mut BTreeSet<N>) -> Vec<N> {
     let entered = |node: N| (node, edges.get(&node).into_iter().flatten());
-    let (mut path, mut finished) = (Vec::from_iter(seen.insert(root).then(|| entered(root))), Vec::new());
+    let mut path = Vec::from_iter(seen.insert(root).then(|| entered(root)));
+    let mut finished = Vec::new();
     while let Some((node, rest)) = path.last_mut() {
         if let Some(next) = rest.find(|next| seen.insert(**next)) {
             path.push(entered(*next));

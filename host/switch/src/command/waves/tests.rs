@@ -117,7 +117,8 @@ fn every_small_graph_has_the_earliest_safe_order() {
     for choice in 0..1_u32 << WORDS.len() {
         let chosen = WORDS.iter().enumerate().filter(|(bit, _)| choice >> bit & 1 == 1);
         let text = Vec::from_iter(chosen.map(|(_, word)| *word)).join(" ");
-        let (accesses, waves) = (observed(&text).accesses, waves(&text));
+        let accesses = observed(&text).accesses;
+        let waves = waves(&text);
         // Pairs of applications of which the first must not move after the second.
         let mut pairs = BTreeSet::new();
         for (one, other) in accesses.iter().flat_map(|one| accesses.iter().map(move |other| (one, other))) {

@@ -20,7 +20,8 @@ pub(super) struct InFlight {
 
 impl InFlight {
     pub(super) fn add(&self, subject: &Arc<Subject>) -> Ticket {
-        let (ticket, present) = (Arc::new(Change(Arc::clone(subject))), &mut *lock(&self.present));
+        let ticket = Arc::new(Change(Arc::clone(subject)));
+        let present = &mut *lock(&self.present);
         if present.len() == present.capacity() {
             present.retain(|change| change.strong_count() > 0);
             present.reserve(present.len());

@@ -34,7 +34,8 @@ impl MovedGroup<'_> {
     ) -> anyhow::Result<()> {
         sleep_until(self.era.begun + HEAD_START).await;
         let _turn = turns.acquire().await?;
-        let (claim, renewed) = (State::Claimed(gateway.to_owned()), Mutex::new(Instant::now()));
+        let claim = State::Claimed(gateway.to_owned());
+        let renewed = Mutex::new(Instant::now());
         let step = match self.state()? {
             None => 0,
             Some(last)
@@ -72,7 +73,8 @@ impl MovedGroup<'_> {
     }
 
     async fn keep_trying(self, seats: &Spares<Seat>) -> Settled {
-        let (link, begun) = (&self.era.link, Instant::now());
+        let link = &self.era.link;
+        let begun = Instant::now();
         loop {
             match timeout(TRY_MAX, stand_ins::rebuild(link, self.group, seats))
                 .await

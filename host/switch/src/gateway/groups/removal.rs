@@ -18,8 +18,8 @@ impl ClusterLink {
         if group.members.is_empty() {
             return Ok(());
         }
-        let (id, node) =
-            (GroupId(group.id.clone().into()), self.with_address(self.cluster.coordinator(&group.id).await)?);
+        let id = GroupId(group.id.clone().into());
+        let node = self.with_address(self.cluster.coordinator(&group.id).await)?;
         let accepted = |code| {
             if GONE.map(ErrorCode::number).contains(&code) {
                 Ok(())

@@ -70,12 +70,15 @@ impl Resuming<'_> {
         &self,
         partitions: &BTreeSet<Partition>,
     ) -> anyhow::Result<BTreeMap<Partition, i64>> {
-        let (store, mut ends, mut asked) = (&self.era.link.store, BTreeMap::new(), Vec::new());
+        let store = &self.era.link.store;
+        let mut ends = BTreeMap::new();
+        let mut asked = Vec::new();
         store.sync().await?;
         for partition in partitions {
             let expected = |has_asked, within| {
                 self.groups.iter().find_map(|moved| {
-                    let (end, key) = (moved.earlier_end(partition)?, moved.reset_key(partition));
+                    let end = moved.earlier_end(partition)?;
+                    let key = moved.reset_key(partition);
                     (store.get(&key) == Some(self.reset(has_asked)) && store.age(&key)? < within)
                         .then_some((end, key))
                 })

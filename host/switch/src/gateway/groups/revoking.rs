@@ -52,7 +52,8 @@ impl MovedGroup<'_> {
 
     /// Returns the offsets that a member has committed since the revocation began, through any gateway. Returns `None` before it.
     pub async fn commits(self, member: &Member) -> Option<Commits> {
-        let (store, key) = (&self.era.link.store, self.key(COMMITTED) + &member.id);
+        let store = &self.era.link.store;
+        let key = self.key(COMMITTED) + &member.id;
         _ = timeout(SYNC_MAX, store.sync()).await;
         let mut all: Commits = store.get(&key).unwrap_or_default();
         for (topic, offsets) in lock(&self.era.commits).get(&key).into_iter().flatten() {

@@ -22,7 +22,8 @@ pub(super) fn check_first_start(here: &ClusterLink, there: &ClusterLink) -> anyh
     if !here.store.content().is_blank() {
         return Ok(());
     }
-    let (from, to) = (here.address(), there.address());
+    let from = here.address();
+    let to = there.address();
     let remedy = "start the gateway once with only the cluster in use";
     ensure!(
         there.store.content().position.is_some(),

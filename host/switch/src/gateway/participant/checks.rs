@@ -52,11 +52,13 @@ impl Participant {
                 Some(Checked { problems: vec![self.without_target(here)], ..Checked::default() });
             return std::future::pending().await;
         };
-        let (mut last, mut due) = (None, Instant::now());
+        let mut last = None;
+        let mut due = Instant::now();
         let mut asking = Asking::new(here, there);
         loop {
             sleep(4 * SWITCH_INTERVAL).await;
-            let (route, presence) = (here.route().unwrap_or_default(), lock(&self.presence).clone());
+            let route = here.route().unwrap_or_default();
+            let presence = lock(&self.presence).clone();
             let attempt = (route.stage == Stage::Preparing).then(|| route.attempt.id.clone());
             let logins = Vec::from_iter(
                 presence.logins.iter().map(|login| (login.principal.clone(), login.there.is_ok())),
@@ -85,7 +87,8 @@ impl Participant {
                 Some(_) => replies::INTERVAL_MAX,
                 None => replies::interval(logins_count.max(replies.len())),
             };
-            (last, due) = (subject, Instant::now() + interval);
+            last = subject;
+            due = Instant::now() + interval;
             let target = there.id.get().cloned();
             *lock(&self.checked) =
                 Some(Checked { target, attempt, problems, replies: Some(replies), ..Checked::default() });
@@ -171,7 +174,8 @@ impl Login {
         there: &ClusterLink,
         used: Option<&Resources>,
     ) -> anyhow::Result<()> {
-        let (name, to) = (&self.principal, there.address());
+        let name = &self.principal;
+        let to = there.address();
         let new =
             client(there, self.there.as_ref().map_err(|why| anyhow!("{name} has no login at {to}: {why}"))?);
         new.brokers().await.map_err(|error| {

@@ -133,12 +133,11 @@ impl Following<'_, '_> {
     }
 
     fn follow_route(&self, route: &Route) -> anyhow::Result<()> {
-        let (here, gate) = (self.here, &self.own.gate);
+        let here = self.here;
+        let gate = &self.own.gate;
         self.there.map_or(Ok(()), |there| check_first_start(here, there))?;
-        let (last, links) = (
-            gate.eras(),
-            Links { home: here, other: self.there, has_served: self.own.has_served.load(Relaxed) },
-        );
+        let last = gate.eras();
+        let links = Links { home: here, other: self.there, has_served: self.own.has_served.load(Relaxed) };
         if route.stage != Stage::Left
             && let Some(next) = last.following(route, links)?
         {
@@ -178,7 +177,8 @@ impl Following<'_, '_> {
     }
 
     fn report(&self, route: &Route) -> Report {
-        let (own, presence) = (self.own, lock(&self.own.presence));
+        let own = self.own;
+        let presence = lock(&self.own.presence);
         Report {
             address: own.address.clone(),
             bootstrap: self.here.cluster.config().bootstrap.clone(),

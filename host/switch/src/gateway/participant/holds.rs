@@ -27,7 +27,8 @@ impl Holds {
     /// Notes the route that the gateway follows. A hold lasts until it has a lease again.
     pub(super) fn follow(&mut self, route: &Route, has_lease: bool) {
         if std::mem::replace(&mut self.stage, route.stage) != route.stage {
-            let (stage, target) = (route.stage.name(), route.attempt.address.as_str());
+            let stage = route.stage.name();
+            let target = route.attempt.address.as_str();
             tracing::info!(
                 stage,
                 target = (!target.is_empty()).then_some(target),

@@ -41,7 +41,8 @@ impl Participant {
 }
 
 async fn learn_ends(eras: &Eras) -> anyhow::Result<()> {
-    let (used, mut is_complete) = (eras.rest.link.used_since(Resource::Topic, 0), true);
+    let used = eras.rest.link.used_since(Resource::Topic, 0);
+    let mut is_complete = true;
     for era in [&eras.rest].into_iter().chain(eras.any_away()).filter(|_| !used.is_empty()) {
         let mut topics = era.link.cluster.topics(Topics::All).await?;
         topics.retain(|topic| {

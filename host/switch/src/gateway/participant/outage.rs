@@ -113,8 +113,8 @@ impl Participant {
         let eras = self.gate.eras();
         let era = &eras.rest;
         let cluster = era.link.id.get().filter(|_| self.has_served.load(Relaxed));
-        let (cluster, revision) =
-            (cluster.context("the gateway has served no cluster")?, era.link.store.content().revision);
+        let cluster = cluster.context("the gateway has served no cluster")?;
+        let revision = era.link.store.content().revision;
         let rules = Some(era.link.rules())
             .filter(|rules| *rules != there.standby_of(cluster) && era.link.loss().is_none());
         Ok(LastReport {
@@ -191,14 +191,16 @@ async fn remove_outdated(here: &ClusterLink, there: &ClusterLink, read_ago: Dura
 
 /// Tells a cluster that returns after a fail-over that its clients have left. Otherwise a gateway that reaches only that one would serve it.
 async fn close_former(here: &ClusterLink, former: &ClusterLink) -> anyhow::Result<()> {
-    let (ours, theirs) = (here.route()?, former.route()?);
+    let ours = here.route()?;
+    let theirs = former.route()?;
     let is_forced = ours.arrival.as_ref().is_some_and(|arrival| arrival.is_forced);
     let is_due = (is_forced || ours.has_abandoned(theirs.arrival.as_ref()))
         && former.answers()
         && theirs.stage != Stage::Left
         && have_arrived(former, here);
     if is_due {
-        let (target, address) = (here.id().await?.clone(), here.address());
+        let target = here.id().await?.clone();
+        let address = here.address();
         let attempt = Attempt { target, address, era: ours.era, arrival: ours.arrival, ..Attempt::default() };
         former.propose(&Route { attempt, ..theirs.then(Stage::Left) }).await?;
     }

@@ -14,7 +14,8 @@ const LATER_TOPICS: &str = "switch/owner/";
 /// Gives each name the era of the applications that use it. Their clients know that era's leader epochs for all topics,
 /// so `epoch_floor` raises the epochs above those of any earlier era.
 pub(super) fn by_owner(mut placement: Placement, home: &ClusterLink, epoch_floor: u16) -> Placement {
-    let (away, accesses) = (topics_away(&placement, home), home.observation().accesses);
+    let away = topics_away(&placement, home);
+    let accesses = home.observation().accesses;
     for later in Vec::from_iter(placement.moved_sets().cloned()) {
         placement.moved_sets_mut().filter(|one| one.era < later.era).for_each(|one| one.remove(&later));
     }

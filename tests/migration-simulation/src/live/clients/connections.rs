@@ -67,7 +67,8 @@ impl Connections {
             correlation_id: self.correlation_id,
             client_id: Some(text(&self.role.name())),
         });
-        let (mut body, mut frame) = (Vec::new(), Vec::new());
+        let mut body = Vec::new();
+        let mut frame = Vec::new();
         header.encode(&mut body, R::header_version(version)).unwrap();
         request.encode(&mut body, version).unwrap();
         frame.put_u32(body.len().try_into().unwrap());

@@ -138,7 +138,8 @@ impl Consumer {
             return Err(Rebalance);
         }
         self.check(joined.error_code, "JoinGroup").await?;
-        (self.id, self.generation) = (joined.member_id.clone(), joined.generation_id);
+        self.id = joined.member_id.clone();
+        self.generation = joined.generation_id;
         let request = message!(SyncGroupRequest {
             group_id: text(GROUP),
             member_id: self.id.clone(),
@@ -155,10 +156,8 @@ impl Consumer {
 
     /// Continues at the committed offsets.
     async fn resume(&mut self) {
-        let (acknowledged, request) = (
-            board(|board| board.commits.clone()),
-            message!(OffsetFetchRequest { group_id: text(GROUP), topics: None }),
-        );
+        let acknowledged = board(|board| board.commits.clone());
+        let request = message!(OffsetFetchRequest { group_id: text(GROUP), topics: None });
         let response = self.client.ask_coordinator(7, &request, |response| response.error_code).await;
         self.client.expect_success(response.error_code, "OffsetFetch").await;
         for (partition, position) in &mut self.positions {
@@ -175,7 +174,8 @@ impl Consumer {
     }
 
     async fn fetch(&mut self, partition: &Partition) {
-        let (leader, from) = (self.client.leader(partition).await, self.positions[partition]);
+        let leader = self.client.leader(partition).await;
+        let from = self.positions[partition];
         let asked = message!(FetchPartition {
             partition: partition.index,
             current_leader_epoch: leader.epoch,
@@ -249,7 +249,8 @@ impl Consumer {
 
 /// Gives each generation other owners. An assignment is a list of partitions as text.
 fn assign(joined: &JoinGroupResponse, partitions: &[Partition]) -> Vec<SyncGroupRequestAssignment> {
-    let (members, turn) = (joined.members.len(), usize::try_from(joined.generation_id).unwrap());
+    let members = joined.members.len();
+    let turn = usize::try_from(joined.generation_id).unwrap();
     let assignments = joined.members.iter().enumerate().map(|(place, member)| {
         let own = partitions.iter().skip((place + turn) % members).step_by(members);
         message!(SyncGroupRequestAssignment {
@@ -268,7 +269,8 @@ pub(in crate::live) fn has(assignment: &Bytes, partition: &Partition) -> bool {
 fn read(partition: &Partition, from: i64, data: &PartitionData) -> (Reading, bool) {
     let mut has_filler = false;
     let mut reading = Reading { partition: partition.clone(), offsets: from..from, records: Vec::new() };
-    let (mut ahead, mut aborting) = (data.aborted_transactions.clone().unwrap_or_default(), BTreeSet::new());
+    let mut ahead = data.aborted_transactions.clone().unwrap_or_default();
+    let mut aborting = BTreeSet::new();
     let mut rest = data.records.as_deref().unwrap_or_default();
     while let Some(header) = Header::read(rest) {
         let batch = rest.split_off(..header.total_len().unwrap()).unwrap();

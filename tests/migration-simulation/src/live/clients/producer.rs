@@ -78,7 +78,9 @@ pub(super) async fn write_without_acks(client: Client) {
         job.client.has_old_leaders = true;
         let partitions = job.client.partitions().await;
         let partition = pick(&mut job.client.random, &partitions);
-        let (port, at, mut values) = (job.client.leader(&partition).await.port, now(), Vec::new());
+        let port = job.client.leader(&partition).await.port;
+        let at = now();
+        let mut values = Vec::new();
         job.client.connections.connect(port).await;
         for _ in 0..=job.client.random.below(IN_FLIGHT_MAX) {
             let batch = job.batch(partition.clone());
@@ -102,10 +104,8 @@ pub(super) async fn stray(client: Client) {
         }
         let partition = pick(&mut stranger.client.random, &partitions);
         let batch = stranger.batch(partition);
-        let (port, request) = (
-            stranger.client.leader(&batch.partition).await.port,
-            stranger.request(std::slice::from_ref(&batch)),
-        );
+        let port = stranger.client.leader(&batch.partition).await.port;
+        let request = stranger.request(std::slice::from_ref(&batch));
         let response = stranger.client.connections.call(port, stranger.version, &request).await;
         let Batch { partition, values, .. } = batch;
         match response.as_ref().map(|response| &response.responses[0].partition_responses[0]) {
@@ -128,7 +128,8 @@ impl Producer {
     }
 
     pub(super) fn begin(&mut self, identity: (i64, i16)) {
-        (self.identity, self.sequences) = (identity, BTreeMap::new());
+        self.identity = identity;
+        self.sequences = BTreeMap::new();
     }
 
     /// Writes some batches to these partitions, until all are acknowledged. Returns their values.
@@ -156,7 +157,9 @@ impl Producer {
             format!("{:?}.{}", self.client.role, self.records)
         }));
         let next = self.sequences.entry(partition.clone()).or_default();
-        let (sequence, (id, epoch), mut batch) = (*next, self.identity, BatchBuilder::new(0));
+        let sequence = *next;
+        let (id, epoch) = self.identity;
+        let mut batch = BatchBuilder::new(0);
         *next += i32::try_from(values.len()).unwrap();
         for (delta, value) in (0..).zip(&values) {
             batch = batch
@@ -210,7 +213,8 @@ impl Producer {
     /// Sends all requests before it reads a response. Returns true if all batches are acknowledged, and `None` if the connection ends.
     async fn exchange(&mut self, port: u16) -> Option<bool> {
         self.client.connections.connect(port).await?;
-        let (mut in_flight, mut are_stored) = (Vec::new(), true);
+        let mut in_flight = Vec::new();
+        let mut are_stored = true;
         for batches in self.drain(port) {
             if !in_flight.is_empty() && self.client.random.one_in(2) {
                 self.client.pause(100).await;

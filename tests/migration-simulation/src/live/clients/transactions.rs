@@ -27,7 +27,8 @@ pub(super) async fn run(mut client: Client) {
         if producer.identity.0 < 0 || producer.client.random.one_in(8) {
             producer.init().await;
         }
-        let (partitions, mut written) = (producer.client.partitions().await, Vec::new());
+        let partitions = producer.client.partitions().await;
+        let mut written = Vec::new();
         for _ in 0..=producer.client.random.below(2) {
             let partition = pick(&mut producer.client.random, &partitions);
             if !raises_epoch {

@@ -92,7 +92,8 @@ impl Twins {
         let partition = self.partition.take().unwrap();
         let log = partition.log();
         let producer = |id| log.producer(id).map(verbatim_contract::ProducerState::last);
-        let (policy, position) = (partition.policy().clone(), log.position());
+        let policy = partition.policy().clone();
+        let position = log.position();
         let call = Call::new(policy, position, request, entries.clone(), &records, producer);
         let is_whole = |batch: &&Incoming| {
             let header = &batch.facts.header;
@@ -147,9 +148,11 @@ impl Twins {
 
     /// Checks that the visible states of both partitions are the same.
     pub(super) fn agree(&mut self, context: &str) -> Result<(), TestCaseError> {
-        let (memory, partition) = (&mut self.memory, self.partition.as_mut().unwrap());
+        let memory = &mut self.memory;
+        let partition = self.partition.as_mut().unwrap();
         let log = partition.log();
-        let (mut position, waits) = (log.position(), log.position().high_watermark < memory.end);
+        let mut position = log.position();
+        let waits = log.position().high_watermark < memory.end;
         if waits {
             let stable_offset = memory.position().stable_offset;
             position = verbatim_contract::Position { high_watermark: memory.end, stable_offset, ..position };
@@ -166,7 +169,8 @@ impl Twins {
         let known: BTreeMap<_, _> = memory.stored.producers().iter().collect();
         same("producers", &known, &log.producers().collect(), context)?;
         same("offline", &None, &log.offline(), context)?;
-        let (start, end) = (memory.start, memory.end);
+        let start = memory.start;
+        let end = memory.end;
         let reader = log.reader();
         // Check only a limited range of offsets, because the end may be far away.
         let near = start..=end.min(start + 30);
@@ -212,7 +216,9 @@ fn topic(policy: &Policy) -> Topic {
         ..TopicConfig::read(&Values::new()).unwrap()
     };
     let id = Uuid::from_u64_pair(policy.topic_id.0, policy.topic_id.1);
-    let (name, values, inactive_keys) = ("twins".to_owned(), Values::new(), Default::default());
+    let name = "twins".to_owned();
+    let values = Values::new();
+    let inactive_keys = Default::default();
     Topic { name, id, partitions: 1, values, config, inactive_keys, generation: 0, state: State::Live }
 }
 

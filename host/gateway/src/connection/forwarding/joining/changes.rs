@@ -37,7 +37,8 @@ impl Joining<'_, '_> {
         }
         let theirs = self.ask(true, request.clone()).await;
         let Some(why) = failure(&theirs, &ours) else { return Ok(ours) };
-        let (from, to) = (self.era(false).link.address(), self.era(true).link.address());
+        let from = self.era(false).link.address();
+        let to = self.era(true).link.address();
         let problem = format!("a change of ACLs, quotas or users has reached {from}, but not {to}: {why}");
         self.shared.problems.set("partial change", Some(problem), "Remove the cause, and repeat the change.");
         theirs
@@ -53,7 +54,8 @@ impl Joining<'_, '_> {
             .zip(errors(&response))
             .any(|result| result == (Named::Cluster, 0));
         if has_changed_defaults && request.number(field::VALIDATE_ONLY) == Some(0) {
-            let (from, to) = (self.era(false).link.address(), self.era(true).link.address());
+            let from = self.era(false).link.address();
+            let to = self.era(true).link.address();
             let problem = format!("a change of the whole cluster's configs has reached {from}, but not {to}");
             let remedy =
                 "Repeat it directly at that cluster. Also change the moved topics that have their own value.";
@@ -93,7 +95,8 @@ impl Joining<'_, '_> {
     /// answer, because commits that outlive their topic would make groups skip records of a new one with its name.
     async fn copies_among(&mut self, request: &Fields) -> Result<BTreeSet<String>, Closed> {
         let names = Vec::from_iter(TOPICS.of(request).into_iter().filter_map(|item| self.topic_name(item)));
-        let (names, away) = (Vec::from_iter(names.iter().map(String::as_str)), &self.era(true).link);
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        let away = &self.era(true).link;
         let found = match self.shared.switch.directory.refresh(self.eras).await {
             Ok(()) => away.copies_among(&self.eras.rest.link, &names).await,
             Err(error) => Err(error),

@@ -80,8 +80,8 @@ impl Joining<'_, '_> {
             return self.ask(false, request.clone()).await;
         }
         let is_away = self.has_chosen_away();
-        let (near, far) =
-            (self.ask(is_away, request.clone()).await?, self.describe_other(request.clone()).await?);
+        let near = self.ask(is_away, request.clone()).await?;
+        let far = self.describe_other(request.clone()).await?;
         let (home, away) = if is_away { (far, near) } else { (near, far) };
         let mut joined = self.by_topic(&home, &away).await;
         let [page, other] = [joined.clone(), away]

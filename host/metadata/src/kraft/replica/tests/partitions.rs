@@ -102,7 +102,8 @@ fn a_period_lasts_until_the_partition_loses_its_leader() {
 
 #[test]
 fn only_a_host_that_was_in_sync_is_alone() {
-    let (shrink, lose) = (change(0, &[(ISR, &[1])]), change(0, &[(LEADER, &[-1])]));
+    let shrink = change(0, &[(ISR, &[1])]);
+    let lose = change(0, &[(LEADER, &[-1])]);
     let stock_leads = change(0, &[(ISR, &[2]), (LEADER, &[2])]);
     let host_leads = change(0, &[(ISR, &[1]), (LEADER, &[1])]);
     let deletion = record(9, 0, &[TOPIC.as_bytes(), &[0]]);

@@ -24,9 +24,13 @@ const WIDE: Limits = Limits {
 };
 
 fn log(described: &[Described]) -> (Bytes, Vec<(i64, i64)>, i64) {
-    let (mut bytes, mut aborted, mut end, value) = (Vec::new(), Vec::new(), 0, [b'v'; 300]);
+    let mut bytes = Vec::new();
+    let mut aborted = Vec::new();
+    let mut end = 0;
+    let value = [b'v'; 300];
     for (skipped, kind, codec, records) in described {
-        let (base, mut delta) = (end + skipped, -1);
+        let base = end + skipped;
+        let mut delta = -1;
         let mut batch = BatchBuilder::new(base).leader_epoch(1);
         for (number, (skipped, size)) in (0..).zip(records) {
             delta += skipped + 1;
@@ -79,7 +83,9 @@ proptest! {
         committed::batches(&source, &aborted).iter().for_each(|batch| gap_scan.add(batch));
         let fillers_until = if has_fillers { gap_scan.fillable(Cleaner::Prompt).end } else { 0 };
         let limits = Limits { pass_min: sizes.0, pass_max: sizes.1, merge_max: sizes.2, fillers_until, ..WIDE };
-        let (mut rebatcher, mut end, mut copy) = (Rebatcher::new(committed::batches(&source, &aborted), source_end), start, Vec::new());
+        let mut rebatcher = Rebatcher::new(committed::batches(&source, &aborted), source_end);
+        let mut end = start;
+        let mut copy = Vec::new();
         while let Some(step) = rebatcher.next(end, Limits { is_single: end == start, ..limits }).unwrap() {
             match step {
                 Step::Gap(to) => {
@@ -117,9 +123,12 @@ proptest! {
 
 #[test]
 fn large_batches_keep_their_bytes_and_small_ones_are_merged() {
-    let (small, large) = ((0, 7, 0, vec![(0, 1)]), (0, 7, 3, (0..300).map(|size| (0, size)).collect()));
+    let small = (0, 7, 0, vec![(0, 1)]);
+    let large = (0, 7, 3, (0..300).map(|size| (0, size)).collect());
     let (source, _, end) = log(&[small.clone(), small.clone(), large, small]);
-    let (batches, mut at, mut steps) = (committed::batches(&source, &[]), 0, Vec::new());
+    let batches = committed::batches(&source, &[]);
+    let mut at = 0;
+    let mut steps = Vec::new();
 
     let mut rebatcher = Rebatcher::new(batches.clone(), end);
     while let Some(Step::Append(append)) = rebatcher.next(at, WIDE).unwrap() {

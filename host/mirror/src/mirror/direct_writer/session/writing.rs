@@ -26,7 +26,8 @@ const GAP_MAX: u64 = 1_000;
 impl Session<'_> {
     pub(super) async fn write(&mut self, mut rebatcher: Rebatcher) -> Result<(), SessionEnd> {
         let is_compacted = self.task.topic.tombstone_retention().is_some();
-        let (direct, mut prepared) = (self.writer.direct, None);
+        let direct = self.writer.direct;
+        let mut prepared = None;
         loop {
             // The gaps of one response can take minutes.
             if self.due <= Instant::now() && self.writer.fillers.is_none() {
@@ -154,8 +155,8 @@ impl Session<'_> {
         let must_roll = self.writer.at.end >= self.fillers_until && self.writer.needs_roll();
         let Writer { configured, carry_over, direct, at, .. } = &self.writer;
         let refused = carry_over.bytes_max.unwrap_or(usize::MAX);
-        let (merge_max, micros) =
-            (configured.merge_max.min(refused), direct.batcher.round_trip().as_micros());
+        let merge_max = configured.merge_max.min(refused);
+        let micros = direct.batcher.round_trip().as_micros();
         let pass_min =
             usize::try_from(micros).unwrap_or(usize::MAX).saturating_mul(MERGED_PER_MICRO).max(PASS_MIN);
         Limits {
@@ -181,7 +182,8 @@ async fn rebatch(
         return rebatcher.next(end, limits).map_err(unreadable);
     }
     // The semaphore is never closed.
-    let (_core, mut moved) = (direct.compressing.acquire().await, std::mem::take(rebatcher));
+    let _core = direct.compressing.acquire().await;
+    let mut moved = std::mem::take(rebatcher);
     let shaped = tokio::task::spawn_blocking(move || (moved.next(end, limits), moved)).await;
     let (step, rest) = shaped.map_err(|error| PartitionError::retriable(error.to_string()))?;
     *rebatcher = rest;

@@ -22,18 +22,20 @@ fn found(topic: &str, offsets: &[i64]) -> GroupState {
 
 fn listed(found: GroupState, protocol: &str, has_members: bool) -> GroupState {
     let mut listed = ListedGroup::default();
-    (listed.protocol, listed.has_members) = (protocol.to_owned(), has_members);
+    listed.protocol = protocol.to_owned();
+    listed.has_members = has_members;
     GroupState { listed: Some(listed), ..found }
 }
 
 /// Returns the state of a group and its changes, given its commits at the source in each round. -1 is a deletion.
 fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: CommitLimit) -> (State, Vec<i64>) {
-    let (mut copies, mut memory) =
-        (Copies::default(), GroupSyncState { renewed: Some(Instant::now()), ..GroupSyncState::default() });
+    let mut copies = Copies::default();
+    let mut memory = GroupSyncState { renewed: Some(Instant::now()), ..GroupSyncState::default() };
     (0..2).for_each(|index| copies.add(&Partition { topic: "t".to_owned(), index }, "copy", reach));
     rounds.iter().for_each(|offsets| memory.history.observe(&found("t", offsets).offsets));
-    let (source, target, receipts) =
-        (&Ok(found("t", rounds.last().unwrap())), &Ok(target), &Ok(found("copy", receipts)));
+    let source = &Ok(found("t", rounds.last().unwrap()));
+    let target = &Ok(target);
+    let receipts = &Ok(found("copy", receipts));
     let facts = Facts { group: "g", is_requested: true, source, target, receipts, copies: &copies };
     let decision = facts.decide(&mut memory, Duration::MAX).unwrap();
     let change = |row: &Row| match row.action.as_ref()? {

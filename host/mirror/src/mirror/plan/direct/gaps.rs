@@ -79,7 +79,8 @@ impl Total {
             gap_method => gap_method.map(|method| method.cost_in_copy(gaps, round_trip)).unwrap_or_default(),
         };
         let start = Cost::of_fillers(one.before_start, false, round_trip);
-        let (filled, marked) = (Cost::of_fillers(one.filled.offsets, true, round_trip), mark(one.marked));
+        let filled = Cost::of_fillers(one.filled.offsets, true, round_trip);
+        let marked = mark(one.marked);
         let effort = PartitionEffort {
             start: start.time,
             gaps: filled.time.saturating_add(marked.time),
@@ -90,8 +91,9 @@ impl Total {
         };
         self.effort.partitions.insert(partition, effort);
         self.effort.lacks_markers |= one.marked.offsets > 0 && gap_method == Some(GapMethod::Transactions);
-        (self.start, self.filled, self.marked) =
-            (self.start.beside(start), self.filled.beside(filled), self.marked.beside(marked));
+        self.start = self.start.beside(start);
+        self.filled = self.filled.beside(filled);
+        self.marked = self.marked.beside(marked);
         self.gaps.before_start = self.gaps.before_start.saturating_add(one.before_start);
         self.gaps.filled.merge(one.filled, 1);
         self.gaps.marked.merge(one.marked, 1);
@@ -109,8 +111,8 @@ pub(in crate::mirror::plan) struct Fillable {
 impl Fillable {
     /// Returns what the permissions allow. Only a rehearsal shows the policies of the target.
     pub(in crate::mirror::plan) fn assumed(topic: &TopicSettings, denied: &[Operation]) -> Self {
-        let (is_compacted, may_change) =
-            (configs::is_compacted(topic), !denied.contains(&Operation::AlterConfigs));
+        let is_compacted = configs::is_compacted(topic);
+        let may_change = !denied.contains(&Operation::AlterConfigs);
         let has_delete = topic.value(CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"));
         Self {
             start: !denied.contains(&Operation::Delete) && (may_change || has_delete),
@@ -133,9 +135,11 @@ impl TargetAbilities {
         let is_compacted = configs::is_compacted(topic);
         let total = self.estimate(source, direct, planned, topic, fillable).await?;
         let Estimate { before_start, filled, marked, has_transactions, .. } = total.gaps;
-        let (has_fillers, mut effort) = (before_start > 0 || filled.offsets > 0, total.effort);
+        let has_fillers = before_start > 0 || filled.offsets > 0;
+        let mut effort = total.effort;
         if before_start > 0 {
-            let (cost, interval) = (total.start, direct.housekeeping().await?.start_interval);
+            let cost = total.start;
+            let interval = direct.housekeeping().await?.start_interval;
             effort.storing = interval.unwrap_or_default();
             notes.push(Filling(format!(
                 "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
@@ -220,7 +224,8 @@ impl TargetAbilities {
             });
         }
         let sampled = concurrently(ASKING_MAX, reading).await;
-        let (mut all, gap_method) = (Total::default(), self.gap_method.clone().ok());
+        let mut all = Total::default();
+        let gap_method = self.gap_method.clone().ok();
         let sampled: Vec<Estimate> = sampled.into_iter().collect::<Result<_, _>>()?;
         if gap_method == Some(GapMethod::Markers)
             && sampled.iter().any(|one| one.has_transactions || one.marked.count > 0)
@@ -298,7 +303,8 @@ async fn sample(
 async fn read(source: &Cluster, partition: &Partition, range: Range<i64>) -> Result<(i64, GapScan), Stop> {
     // Whatever precedes these records is taken to be older.
     let mut gap_scan = GapScan::new(range.start, (range.start > 0).then_some(0));
-    let (mut scan, mut bytes) = (Scan::new(source, partition, range.clone()), 0_usize);
+    let mut scan = Scan::new(source, partition, range.clone());
+    let mut bytes = 0_usize;
     while bytes < SAMPLE_BYTES {
         let Some(batch) = scan.next().await? else { return Ok((range.end, gap_scan)) };
         bytes = bytes.saturating_add(batch.header.total_len().unwrap_or(0));

@@ -98,8 +98,9 @@ impl Rehearsal {
         let (results, mut kept): (Vec<_>, Vec<_>) =
             counting("kinds of topics rehearsed", PLAYING_MAX, playing).await.into_iter().unzip();
         kept.push(scratch.close(0).await.err());
-        let (mut notes, mut problems, mut steps) =
-            (TopicMessages::default(), TopicMessages::default(), BTreeSet::new());
+        let mut notes = TopicMessages::default();
+        let mut problems = TopicMessages::default();
+        let mut steps = BTreeSet::new();
         let logs = SourceLogs::new(source);
         let mut topics = Vec::new();
         let mut checking: Vec<BoxFuture<'_, _>> = Vec::new();
@@ -252,16 +253,14 @@ async fn check_sizes(source: &Cluster, planned: &PlannedTopic, limit: usize) -> 
     for one in &planned.partitions {
         let partition = Partition { topic: planned.topic.clone(), index: one.partition };
         let end = one.open_transactions.first().map_or(one.source_end, |open| open.first_offset);
-        let (mut scan, mut read) =
-            (Scan::new(source, &partition, one.end.max(one.source_start)..end), 0_usize);
+        let mut scan = Scan::new(source, &partition, one.end.max(one.source_start)..end);
+        let mut read = 0_usize;
         while read < SAMPLE_BYTES
             && let Some(batch) =
                 scan.next().await.map_err(|stop| PartitionError::of_stop(Side::Source, &partition, stop))?
         {
-            let (bytes, count) = (
-                batch.header.total_len().unwrap_or(0),
-                usize::try_from(batch.header.record_count).unwrap_or(0),
-            );
+            let bytes = batch.header.total_len().unwrap_or(0);
+            let count = usize::try_from(batch.header.record_count).unwrap_or(0);
             if batch.is_visible && bytes.checked_div(count) > Some(limit) {
                 let offset = batch.header.base_offset;
                 let reason = format!(

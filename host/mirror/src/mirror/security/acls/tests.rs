@@ -82,7 +82,8 @@ fn a_prefix_remains_unless_it_would_cover_another_copy() {
 #[test]
 fn transactional_ids_are_copied_for_the_users_of_mirrored_topics() {
     let id = |user| Acl { resource: Acl::TRANSACTIONAL_ID, ..acl(true, user, "tx-+") };
-    let (source, mut findings) = ([id("a"), id("b")].into(), Findings::default());
+    let source = [id("a"), id("b")].into();
+    let mut findings = Findings::default();
     let mut wanted = [acl(true, "a", "copy")].into();
     add_transactional_ids(&source, &renamed(), &mut wanted, &mut findings);
     assert_eq!((wanted, findings.excluded.len()), ([acl(true, "a", "copy"), id("a")].into(), 1));

@@ -71,7 +71,8 @@ fn an_old_response_does_not_hide_the_growth_of_the_source() {
 
 fn silent(_: &Partition) -> Option<Silence> {
     let reason = "the source s:1 has not answered".to_owned();
-    let (state, since) = (State::SourceUnreachable, Instant::now());
+    let state = State::SourceUnreachable;
+    let since = Instant::now();
     Some(Silence { state, is_source: true, reason, remedy: remedy_of(state), since })
 }
 
@@ -103,7 +104,8 @@ fn an_unreachable_source_hides_the_last_state_but_not_a_stop() {
     registry.set_silence(silent);
     handle.enter(State::Diverged, None);
     assert_eq!(handle.status().state, State::Diverged);
-    let (copying, outage) = ([State::Mirroring, State::CaughtUp], State::SourceUnreachable);
+    let copying = [State::Mirroring, State::CaughtUp];
+    let outage = State::SourceUnreachable;
     let expected = [&copying[..], &[outage, State::Aligning, outage, State::Diverged]].concat();
     assert_eq!(states(&registry, &mut events), expected, "one event for each visible change");
 }

@@ -77,7 +77,8 @@ impl Topics {
     /// Starts the partitions of a mirror with `once` again whose source has changed since they had caught up. Returns
     /// the topics that have new records.
     pub(in super::super) async fn copy_again(&mut self) -> Vec<String> {
-        let (mut grown, changed) = (Vec::new(), self.changed_copies().await);
+        let mut grown = Vec::new();
+        let changed = self.changed_copies().await;
         for (partition, handle, position) in self.positions().await {
             let PartitionStatus { source_start, end, source_epoch, .. } = handle.status();
             if position != Some((source_start, end, source_epoch)) || changed.contains(&partition) {
@@ -96,7 +97,8 @@ impl Topics {
 
     /// Returns the partitions whose direct copies may have been written to since they had caught up.
     async fn changed_copies(&self) -> BTreeSet<Partition> {
-        let (context, mut asked) = (&self.context, Vec::<BoxFuture<'_, _>>::new());
+        let context = &self.context;
+        let mut asked = Vec::<BoxFuture<'_, _>>::new();
         let is_watched =
             |handle: &StatusHandle| context.admin.direct().is_some() && handle.state() == State::CaughtUp;
         for (partition, handle) in
@@ -127,7 +129,8 @@ impl Topics {
 
     /// Requests start, end and leader epoch of the source for each partition that has caught up.
     async fn positions(&self) -> Vec<(Partition, Arc<StatusHandle>, Option<(i64, i64, i32)>)> {
-        let (source, is_direct) = (&self.context.source, self.context.admin.direct().is_some());
+        let source = &self.context.source;
+        let is_direct = self.context.admin.direct().is_some();
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for (partition, handle) in
             self.context.registry.cells().into_iter().filter(|(_, handle)| handle.state() == State::CaughtUp)

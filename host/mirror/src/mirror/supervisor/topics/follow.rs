@@ -69,9 +69,10 @@ impl Check<'_> {
 
     /// Describes the copy to create.
     pub(super) fn missing(&self, context: &MirrorContext) -> Missing<'_> {
-        let (info, topic) = (self.facts.info, &*self.topic);
-        let (replicas, source) =
-            (context.source.replication_factor(&info.name), self.facts.source.as_ref().ok());
+        let info = self.facts.info;
+        let topic = &*self.topic;
+        let replicas = context.source.replication_factor(&info.name);
+        let source = self.facts.source.as_ref().ok();
         Missing { topic, partitions: count(info), replicas, source }
     }
 
@@ -81,8 +82,9 @@ impl Check<'_> {
         context: &MirrorContext,
         learned: &mut CheckFindings,
     ) -> Result<(), PartitionError> {
-        let (topic_sync, topic, Facts { info, cluster, .. }) =
-            (context.topic_sync(), &self.topic, &self.facts);
+        let topic_sync = context.topic_sync();
+        let topic = &self.topic;
+        let Facts { info, cluster, .. } = &self.facts;
         if self.facts.source.is_err() && self.running == 0 {
             // An existing copy must learn that it is no longer current.
             learned.copy =

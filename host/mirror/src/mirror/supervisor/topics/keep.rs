@@ -91,7 +91,8 @@ impl Topics {
             held: None,
         });
         known.absent = 0;
-        let (topic, running) = (Arc::clone(&known.topic), known.running);
+        let topic = Arc::clone(&known.topic);
+        let running = known.running;
         self.context.registry.set_topic_id(&info.name, topic.id);
         if matches!(&known.stage, Stage::Stopped(fatal) if self.context.config.once || !fatal.may_heal) {
             return None;

@@ -235,7 +235,8 @@ impl DirectTarget {
             let refuse = |why: &str| Err(no_prefix(&format!("{}-{index}", topic.copy), why));
             // Retention removes records from a former source and from its copy at different times.
             if ours.start > theirs.start && self.on_data_lost == OnDataLost::Stop && !was_source {
-                let (ours, theirs) = (ours.start, theirs.start);
+                let ours = ours.start;
+                let theirs = theirs.start;
                 return refuse(&format!(
                     "it begins at {ours}, the source at {theirs}, which only --on-data-lost skip accepts"
                 ));
@@ -289,7 +290,8 @@ impl DirectTarget {
         self.create_state_topic()
             .await
             .map_err(|denied| refused("the state of the copy cannot be stored", &denied))?;
-        let (store, (producer, marker_producer)) = (&self.claims.store, self.producers().await?);
+        let store = &self.claims.store;
+        let (producer, marker_producer) = self.producers().await?;
         if self.is_claimed(topic, found).await? {
             return Ok(());
         }

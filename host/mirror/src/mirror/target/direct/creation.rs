@@ -66,8 +66,9 @@ impl DirectTarget {
         source: &TopicSettings,
         source_replicas: Option<i16>,
     ) -> Result<Template, Denied> {
-        let (name, wanted, replicas) =
-            (&scratch::new_name(), &config.target_config, config.replication_factor);
+        let name = &scratch::new_name();
+        let wanted = &config.target_config;
+        let replicas = config.replication_factor;
         let new = NewCopy {
             name,
             partitions: 1,
@@ -101,7 +102,8 @@ impl DirectTarget {
                 Ok(Some(planned))
             }) as BoxFuture<'_, Result<Option<Planned<'_>>, Denied>>
         });
-        let (mut results, mut accepted) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut accepted = Vec::new();
         for (place, planned) in concurrently(CALLERS_MAX, planned.collect()).await.into_iter().enumerate() {
             results.push(planned.map(|planned| {
                 let result =
@@ -162,10 +164,8 @@ impl DirectTarget {
     ) -> Planned<'a> {
         let replicas =
             new.replicas.unwrap_or_else(|| new.source_replicas.unwrap_or(1).min(brokers).max(replicas));
-        let (none, at) = (
-            TopicSettings::default(),
-            AtTarget { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None },
-        );
+        let none = TopicSettings::default();
+        let at = AtTarget { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None };
         let source = configs::Topic { configs: new.source.unwrap_or(&none), replicas: None };
         let copy = configs::Topic { configs: &defaults, replicas: Some(replicas) };
         let copied = configs::compare(source, copy, at)
@@ -200,7 +200,8 @@ impl DirectTarget {
         plain: (TopicSettings, i16),
         brokers: i16,
     ) -> Result<Planned<'a>, Denied> {
-        let (replicas, mut planned) = (plain.1, self.plan(new, plain, brokers));
+        let replicas = plain.1;
+        let mut planned = self.plan(new, plain, brokers);
         if let Err(PartitionError::Fatal(fatal)) =
             self.check_properties(&self.own_properties(&planned.defaults))
         {
@@ -228,7 +229,8 @@ impl DirectTarget {
 
     /// Removes the configs that the target refuses. A chosen one may go only if it accepts what the target has anyway.
     async fn leave_out(&self, planned: &mut Planned<'_>) -> Created {
-        let (defaults, source) = (&planned.defaults, planned.new.source);
+        let defaults = &planned.defaults;
+        let source = planned.new.source;
         let is_optional = |name: &String, value: &mut String| match defaults.value(name) {
             _ if !self.wanted.contains_key(name) => true,
             Some(default) => is_same(default, value),

@@ -39,7 +39,8 @@ impl DirectTarget {
         topic: &'a Topic,
     ) -> BoxFuture<'a, Result<(), PartitionError>> {
         Box::pin(async move {
-            let (claims, _turn) = (&self.claims, topic.changing.lock().await);
+            let claims = &self.claims;
+            let _turn = topic.changing.lock().await;
             topic.doubt_held();
             let state = self.state_of(topic).await?;
             self.config.mandate().check().await.map_err(of_target)?;

@@ -35,7 +35,8 @@ impl DirectTarget {
 
     /// Returns the configs that a copy would have afterwards.
     pub(in crate::mirror) fn tightened(&self, copy: &TopicSettings) -> TopicSettings {
-        let (changes, mut copy) = (self.tightening(|key| copy.value(key)), copy.clone());
+        let changes = self.tightening(|key| copy.value(key));
+        let mut copy = copy.clone();
         copy.all.extend(changes.into_iter().map(|(key, value)| (key, Setting::new(value.as_deref(), None))));
         copy
     }

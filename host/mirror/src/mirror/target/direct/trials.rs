@@ -86,7 +86,8 @@ impl DirectTarget {
         if changes.is_empty() {
             return None;
         }
-        let (mut trials, question) = (self.trials.lock().await, question(changes, real));
+        let mut trials = self.trials.lock().await;
+        let question = question(changes, real);
         if let Some(known) = trials.finals.get(&question) {
             return known.clone();
         }
@@ -104,7 +105,8 @@ impl DirectTarget {
     ) -> BoxFuture<'a, Result<bool, PartitionError>> {
         Box::pin(async move {
             let state = self.state_of(topic).await?;
-            let (claim, mut trials) = (&state.claim, self.trials.lock().await);
+            let claim = &state.claim;
+            let mut trials = self.trials.lock().await;
             let (configs, fillers) = self.stored(claim).map_err(of_target)?;
             if fillers.iter().any(|stage| *stage != Fillers::Start) {
                 return Ok(true);

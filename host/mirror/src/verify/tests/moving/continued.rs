@@ -10,7 +10,8 @@ const TOMBSTONE: i64 = 2;
 
 /// Returns logs at rest, whose copy lacks these offsets.
 fn without(lacking: &[i64]) -> State {
-    let (mut log, mut random) = (Log::default(), Random::new(1));
+    let mut log = Log::default();
+    let mut random = Random::new(1);
     for record in [(2, Some(2)), (1, Some(1)), (1, None), (3, Some(3))] {
         log.data(&[record], None, &mut random);
     }

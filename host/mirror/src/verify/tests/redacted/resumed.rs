@@ -45,7 +45,8 @@ proptest! {
 fn options(state: &Path, allow_redacted: bool) -> Options {
     let cluster = ClusterConfig::new(["127.0.0.1:1"]);
     let mut options = Options::new(cluster.clone(), cluster, Vec::new());
-    (options.state, options.allow_redacted) = (Some(state.to_path_buf()), allow_redacted);
+    options.state = Some(state.to_path_buf());
+    options.allow_redacted = allow_redacted;
     options
 }
 

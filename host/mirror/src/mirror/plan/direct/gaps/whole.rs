@@ -46,8 +46,8 @@ pub(super) async fn read(
     planned: &PlannedPartition,
     target: Target<'_>,
 ) -> Result<Estimate, PartitionError> {
-    let (partition, copied) =
-        (Partition { topic: topic.to_owned(), index: planned.partition }, planned.end.max(0));
+    let partition = Partition { topic: topic.to_owned(), index: planned.partition };
+    let copied = planned.end.max(0);
     let mut log = stable(Side::Source, source, &partition).await?;
     let offsets = log.end.saturating_sub(copied.max(log.start));
     if offsets > ANNOUNCED_FROM {

@@ -47,9 +47,12 @@ pub(super) async fn group(
     direct: &DirectTarget,
     TopicNames { new, existing }: TopicNames<'_>,
 ) -> Result<Vec<(CopyProfile, Vec<Selected>)>, ClusterError> {
-    let (all, target) = ([new, existing].concat(), &direct.claims.cluster);
-    let (infos, mut sources) = (listed(source, &all).await?, configs::read(source, &all).await?);
-    let (copies, mut real) = (listed(target, existing).await?, target.settings(None, existing).await?);
+    let all = [new, existing].concat();
+    let target = &direct.claims.cluster;
+    let infos = listed(source, &all).await?;
+    let mut sources = configs::read(source, &all).await?;
+    let copies = listed(target, existing).await?;
+    let mut real = target.settings(None, existing).await?;
     let mut described =
         if copies.is_empty() { ByTopic::new() } else { direct.claims.configs(existing).await? };
     let mut groups: Vec<(CopyProfile, Vec<Selected>)> = Vec::new();
@@ -62,7 +65,8 @@ pub(super) async fn group(
         let copy =
             copies.get(&name).map(|copy| PlannedCopy { exact: false, partitions: copy.partitions.len() });
         let need = if copy.is_some() {
-            let (described, replicas) = (take(&mut described)?, target.replication_factor(&name));
+            let described = take(&mut described)?;
+            let replicas = target.replication_factor(&name);
             let mut finals = TopicSettings::default();
             finals.all.extend(described.all.clone().into_iter().filter(|(name, _)| is_held(name)));
             CopyProfile::Existing {

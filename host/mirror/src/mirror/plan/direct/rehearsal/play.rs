@@ -139,7 +139,8 @@ impl<'a> Rehearser<'a> {
 
     /// Uses each method for gaps on a topic with the held configs.
     async fn fill(self, topic: &mut Configuring<'a>, configs: &HeldConfigs) -> Result<Findings, Denied> {
-        let (direct, partition) = (self.direct, Partition { topic: topic.topic.clone(), index: 0 });
+        let direct = self.direct;
+        let partition = Partition { topic: topic.topic.clone(), index: 0 };
         let configured = ConfiguredCopy::new(Claim::owner(topic.topic.clone()), configs, &topic.real);
         let gap_method = direct.probe_marks(&partition).await?;
         let mut found = Findings {
@@ -187,7 +188,8 @@ impl<'a> Rehearser<'a> {
     /// Returns the values of `--target-config` that a promoted topic does not have.
     fn ignored_choices(self, real: &TopicSettings) -> impl Iterator<Item = UnappliedChange> {
         self.config.target_config.iter().filter_map(|(name, value)| {
-            let (value, shown) = (value.trim(), real.value(name)?);
+            let value = value.trim();
+            let shown = real.value(name)?;
             let is_stored = is_same(&value.to_lowercase(), &shown.to_lowercase());
             (!is_stored).then(|| {
                 UnappliedChange::new(&(name.to_owned(), Some(value.to_owned())), Cause::NotStored, real)
