@@ -4,11 +4,9 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
 use verbatim_admin::connect::{Bootstrap, CONNECT_MAX, Side, connect};
 use verbatim_net::client::Security;
 
@@ -17,9 +15,6 @@ use super::control::client::{gateway_readiness, port};
 use super::output::Output;
 use super::serve::{ServeOptions, parse_listeners};
 use super::values::address::listening;
-
-/// The maximum size of a response. A host describes at most 100 partitions.
-const RESPONSE_BYTES_MAX: u64 = 256 * 1024;
 
 #[derive(Debug, Args)]
 pub(super) struct Health {
@@ -111,28 +106,11 @@ fn reachable(mut listen: SocketAddr) -> SocketAddr {
 
 /// Requests a health check from a host. Returns whether it succeeded, and its text.
 async fn asked(address: SocketAddr, path: &str, security: &Security) -> anyhow::Result<(bool, String)> {
-    let exchange = async {
-        let (reader, mut writer) = security.open(&address.to_string()).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        writer.write_all(request.as_bytes()).await.context("cannot send the request")?;
-        writer.flush().await.context("cannot send the request")?;
-        let mut response = Vec::new();
-        reader
-            .take(RESPONSE_BYTES_MAX)
-            .read_to_end(&mut response)
-            .await
-            .context("cannot read the response")?;
-        anyhow::Ok(String::from_utf8_lossy(&response).into_owned())
-    };
-    let response = timeout(CONNECT_MAX, exchange).await;
-    let response = response.with_context(|| format!("no response within {CONNECT_MAX:?}"))??;
-    let (head, text) = response.split_once("\r\n\r\n").unwrap_or_default();
-    let status = head.split(' ').nth(1).unwrap_or_default();
-    ensure!(
-        ["200", "503"].contains(&status),
-        "the response is not that of a health check: check --metrics-listen and --metrics-config"
-    );
-    Ok((status == "200", text.trim_end().to_owned()))
+    let answer = security.get(address, path, CONNECT_MAX).await?;
+    let (status, text) = answer
+        .filter(|(status, _)| [200, 503].contains(status))
+        .context("the response is not that of a health check: check --metrics-listen and --metrics-config")?;
+    Ok((status == 200, String::from_utf8_lossy(&text).trim_end().to_owned()))
 }
 
 /// Connects to a host like a Kafka client.

@@ -1,4 +1,4 @@
-//! Requests to servers that issue tokens or credentials, and to schema registries.
+//! Requests to servers that issue tokens or credentials, to schema registries, and for health checks.
 
 use std::time::Duration;
 
@@ -37,6 +37,17 @@ pub(super) async fn ask_within(
 ) -> Result<(StatusCode, Bytes), Failure> {
     let asked = timeout(patience, connect_and_ask(request, tls, bytes_max)).await;
     asked.unwrap_or_else(|_| Err(Failure::temporary(format!("no response within {patience:?}"))))
+}
+
+/// Requests a page over an open connection. Returns `None` unless the server responds in HTTP.
+pub(super) async fn get<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    stream: S,
+    host: &str,
+    path: &str,
+) -> Option<(u16, Bytes)> {
+    let request = Request::get(path).header(HOST, host).body(String::new()).ok()?;
+    let (status, body) = exchange(request, stream, RESPONSE_BYTES_MAX).await.ok()?;
+    Some((status.as_u16(), body))
 }
 
 /// Returns HOST:PORT of a URI.

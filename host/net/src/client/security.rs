@@ -1,12 +1,17 @@
 //! Encryption and authentication of connections to a cluster.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
+use tokio::time::timeout;
+
 use super::channel::Channel;
 use super::error::ClientError;
+use super::http;
 use super::sasl::Sasl;
 use super::tls::Tls;
 use super::{Boxed, transport};
@@ -113,6 +118,23 @@ impl Security {
     /// The connection or the TLS handshake fails.
     pub async fn open(&self, address: &str) -> Result<(Reader, Writer), ClientError> {
         transport::open(address, self.tls.as_deref()).await
+    }
+
+    /// Requests a page, with TLS if it is configured. Returns its status and its body, or `None` if the server does not speak HTTP.
+    #[doc(hidden)]
+    pub async fn get(
+        &self,
+        address: SocketAddr,
+        path: &str,
+        patience: Duration,
+    ) -> Result<Option<(u16, Bytes)>, ClientError> {
+        let asked = async {
+            let (reader, writer) = self.open(&address.to_string()).await?;
+            Ok(http::get(tokio::io::join(reader, writer), &address.to_string(), path).await)
+        };
+        timeout(patience, asked)
+            .await
+            .unwrap_or(Err(ClientError::Timeout { what: "response", waited: patience }))
     }
 
     /// Authenticates a connection of [`Self::open`], initially or again. Returns the lifetime of the session if it is limited.
