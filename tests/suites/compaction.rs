@@ -56,8 +56,7 @@ fn a_copy_is_compacted_continued_and_verified() -> anyhow::Result<()> {
         let host = home.start()?;
         let sides = ["--source", &kafka.bootstrap(), "--target", &host.bootstrap(), "--topics", "compacted"];
         maker.run_all(&ROUND.replace("{round}", &round.to_string()))?;
-        host.verbatim(&[&["mirror", "--once", "--target-config", COMPACTION], &sides[..]].concat(), b"")?
-            .success()?;
+        host.verbatim(&[&["mirror", "--once", "--compact"], &sides[..]].concat(), b"")?.success()?;
         shrinks_to(&home, ("compacted", 0), KEYS)?;
         shrinks_to(&home, ("compacted", 1), KEYS)?;
         let report = host.verbatim(&[&["verify"], &sides[..]].concat(), b"")?.success()?;

@@ -43,6 +43,7 @@ mod kept;
 mod kerberos;
 mod limits;
 mod live;
+mod log_repair;
 mod long_tests;
 mod masks;
 mod membership;
