@@ -19,6 +19,13 @@ use super::values::{address, path};
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 const DEFAULT_PORT: u16 = 9092;
 
+/// The options with which a command says whether the global ones mean the old or the new cluster. They take precedence.
+#[derive(Default)]
+pub(super) struct FurtherNames {
+    pub(super) bootstrap_server: Option<String>,
+    pub(super) command_config: Option<ClientProperties>,
+}
+
 /// The values of `--command-config` and `--bootstrap-server`.
 #[derive(Clone, Copy)]
 pub(super) struct GlobalOptions<'a> {

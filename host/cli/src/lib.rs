@@ -43,8 +43,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use verbatim_admin::Usage;
 use verbatim_admin::connect::Side;
 
-use crate::client::GlobalOptions;
-use client::{Client, ClientProperties};
+use client::{Client, ClientProperties, FurtherNames, GlobalOptions};
 use file::Settings;
 use output::Output;
 use terminal::LogFormat;
@@ -131,6 +130,16 @@ enum Command {
     Man(generate::Man),
 }
 
+impl Command {
+    fn further_names(&self) -> FurtherNames {
+        match self {
+            Self::Gateway(gateway) => gateway.further_names(),
+            Self::Migrate(migrate) => migrate.further_names(),
+            _ => FurtherNames::default(),
+        }
+    }
+}
+
 /// Runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
@@ -169,9 +178,10 @@ fn execute(cli: Cli, is_server: bool) -> anyhow::Result<ExitCode> {
     {
         return Ok(code);
     }
-    let address = cli.bootstrap_server.or(settings.bootstrap_server);
+    let further = cli.command.further_names();
+    let address = further.bootstrap_server.or(cli.bootstrap_server).or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
-    let properties = cli.command_config.or(settings.command_config);
+    let properties = further.command_config.or(cli.command_config).or(settings.command_config);
     let client = Client::read(properties.as_ref(), "command-config")?;
     let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
     let target = GlobalOptions { client: &client, address: address.as_deref() };

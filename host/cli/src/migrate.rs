@@ -18,7 +18,7 @@ use verbatim_monitor::Endpoint;
 use verbatim_net::server::Protection;
 use verbatim_protocol::files::lines_within;
 
-use super::client::GlobalOptions;
+use super::client::{FurtherNames, GlobalOptions};
 use super::mirror::{another, every, serve_metrics};
 use super::output::Output;
 use super::progress::of_plan;
@@ -66,6 +66,11 @@ struct Terminal {
 }
 
 impl Migrate {
+    /// Returns the options that have the meaning of the global ones here.
+    pub(super) fn further_names(&self) -> FurtherNames {
+        FurtherNames { bootstrap_server: None, command_config: self.options.target_command_config.clone() }
+    }
+
     pub(super) fn run(self, target: GlobalOptions<'_>, output: Output) -> anyhow::Result<()> {
         let mut config = self.options.config(target)?;
         let metrics = self.options.metrics()?;

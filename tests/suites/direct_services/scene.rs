@@ -65,7 +65,9 @@ impl Scene {
     ) -> anyhow::Result<Command> {
         let mut command = anonymous(addresses, line)?;
         command.arg("--source-command-config").arg(self.old.properties(User::Admin));
-        command.arg("--command-config").arg(self.new.properties(user));
+        let of_target =
+            if line.starts_with("migrate") { "--target-command-config" } else { "--command-config" };
+        command.arg(of_target).arg(self.new.properties(user));
         Ok(command)
     }
 

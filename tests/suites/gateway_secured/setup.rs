@@ -55,7 +55,9 @@ impl<'a> Setup<'a> {
         let file = |option: &str, text: &str| {
             fs::write(logins.path().join(option), text).map(|()| logins.path().join(option))
         };
-        command.args(["--listen", self.listen, "--command-config"]).arg(file("command-config", &self.own)?);
+        command
+            .args(["--listen", self.listen, "--source-command-config"])
+            .arg(file("command-config", &self.own)?);
         if self.listen.contains("SSL://") {
             command
                 .arg("--listener-config")

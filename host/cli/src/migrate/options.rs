@@ -37,9 +37,12 @@ pub(super) struct MigrateOptions {
     /// File with Kafka client properties for the old cluster [default: none]
     #[arg(long, value_name = "FILE")]
     source_command_config: Option<ClientProperties>,
-    /// Bootstrap servers of the new cluster, whose properties are in --command-config
+    /// Bootstrap servers of the new cluster [default: bootstrap.servers in its client properties]
     #[arg(long, value_name = "HOST:PORT,..")]
     target: Option<String>,
+    /// File with Kafka client properties for the new cluster [default: the value of --command-config]
+    #[arg(long, value_name = "FILE")]
+    pub(super) target_command_config: Option<ClientProperties>,
     /// Topics to move, as regular expressions that match the whole name, separated by commas; can be repeated [required]
     #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,

@@ -179,7 +179,7 @@ impl Plain {
 
 fn gateway_with(logins: &Logins, timings: Timings, source: &str, target: &str) -> anyhow::Result<Gateway> {
     let mut command = timings.of(Command::new(programs::verbatim()?));
-    command.args(["gateway", "--bootstrap-server", source, "--target", target]);
+    command.args(["gateway", "--source", source, "--target", target]);
     command.args(["--listen", &free_ports()?.to_string(), "--metrics-listen", "127.0.0.1:0"]);
     command.arg("--target-command-config").arg(logins.file()).arg("--target-logins").arg(logins.folder());
     Gateway::start_command(command)
