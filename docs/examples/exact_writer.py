@@ -1,4 +1,4 @@
-"""Copies a Kafka segment file into an exact topic, batch for batch, by what docs/reference/tag.md says alone.
+"""Copies a Kafka segment file into an exact topic, batch for batch, by what docs/specification/tag.md says alone.
 
     python3 exact_writer.py HOST:PORT TOPIC PARTITION SEGMENT.log
 

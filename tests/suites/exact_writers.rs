@@ -1,5 +1,5 @@
 //! Programs that write exactly: the exact producer while the host is killed repeatedly, and the
-//! example in Python, which is based only on docs/reference/tag.md. Both copy bytes, end and epochs, and write nothing to
+//! example in Python, which is based only on docs/specification/tag.md. Both copy bytes, end and epochs, and write nothing to
 //! brokers that do not support exact writes.
 
 use anyhow::{Context, ensure};
@@ -274,18 +274,18 @@ fn the_python_example_is_short_and_requires_only_the_documentation() -> anyhow::
     ensure!(text.lines().count() <= 60, "{} lines", text.lines().count());
     let imports: Vec<&str> = text.lines().filter(|line| line.contains("import ")).collect();
     assert_eq!(imports, ["import socket, struct, sys"]);
-    let page = fs::read_to_string(verbatim_tests::workspace().join("docs/reference/tag.md"))?;
+    let page = fs::read_to_string(verbatim_tests::workspace().join("docs/specification/tag.md"))?;
     for said in
         ["12486", "version 9", "2^63 - 1", "seven bits a byte", "Length plus 1", "partitionLeaderEpoch"]
     {
         ensure!(
             page.to_lowercase().contains(&said.to_lowercase()),
-            "docs/reference/tag.md does not say {said}"
+            "docs/specification/tag.md does not say {said}"
         );
     }
     ensure!(
         page.contains("(../examples/exact_writer.py)"),
-        "docs/reference/tag.md does not name the example"
+        "docs/specification/tag.md does not name the example"
     );
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! A host with low limits and clients that use as many resources as possible: readers that request data without
 //! reading it, incomplete requests, and producers that ignore their responses. The memory of the host stays within the
-//! sum in docs/operate/limits.md, and a correct client is served.
+//! sum in docs/reference/host-limits.md, and a correct client is served.
 
 mod largest;
 
@@ -39,7 +39,7 @@ const STALL_MS: usize = 500;
 const BATCH_BYTES: usize = 256 * KIB;
 /// Memory that is not covered by the limits: fragmentation, code that is used for the first time, and the log.
 const MARGIN: usize = 12 * MIB;
-/// Use a single heap and return large blocks immediately, as docs/operate/limits.md advises. Otherwise the measurement would
+/// Use a single heap and return large blocks immediately, as docs/reference/host-limits.md advises. Otherwise the measurement would
 /// include a varying amount of freed memory.
 const ONE_HEAP: (&str, &str) =
     ("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=131072");
@@ -132,7 +132,7 @@ struct Limits {
     response: usize,
 }
 
-/// Returns the memory that clients can use, according to the formula in docs/operate/limits.md, plus a margin.
+/// Returns the memory that clients can use, according to the formula in docs/reference/host-limits.md, plus a margin.
 fn documented(limits: &Limits) -> anyhow::Result<usize> {
     let processors = thread::available_parallelism()?.get();
     Ok(limits.connections * 20 * KIB

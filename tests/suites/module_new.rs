@@ -1,4 +1,4 @@
-//! A new module as described in docs/modules/kit.md is created, tested, built and swapped into a running host. If it
+//! A new module as described in docs/embed/kit.md is created, tested, built and swapped into a running host. If it
 //! panics, the host's log contains the reason. Also tests the other modules of this project, including one that is
 //! not written in Rust.
 //!
@@ -224,9 +224,9 @@ fn the_other_modules_pass_their_suites() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the first block in this language below a heading of docs/modules/kit.md.
+/// Returns the first block in this language below a heading of docs/embed/kit.md.
 fn example(heading: &str, language: &str) -> anyhow::Result<String> {
-    let page = fs::read_to_string(workspace().join("docs/modules/kit.md"))?;
+    let page = fs::read_to_string(workspace().join("docs/embed/kit.md"))?;
     let (_, section) = page.split_once(heading).context("no such section")?;
     let (_, rest) = section.split_once(&format!("```{language}")).context("no block")?;
     Ok(rest.split_once("```").context("no end of the block")?.0.to_owned())

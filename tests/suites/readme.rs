@@ -15,8 +15,8 @@ use verbatim_tests::run::Killed;
 use verbatim_tests::{programs, run, tools, wait_for, workspace};
 
 /// The page with the output of the demo, and the text before it.
-const TRANSCRIPT: (&str, &str) = ("docs/protect/first-copy.md", "## See an exact copy");
-const BY_HAND: (&str, &str) = ("docs/protect/first-copy.md", "## Try it by hand");
+const TRANSCRIPT: (&str, &str) = ("docs/exact/first-copy.md", "## See an exact copy");
+const BY_HAND: (&str, &str) = ("docs/exact/first-copy.md", "## Try it by hand");
 
 #[test]
 fn the_demo_prints_the_transcript() -> anyhow::Result<()> {

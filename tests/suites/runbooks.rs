@@ -69,7 +69,7 @@ impl Site {
             maker.run_all(&format!("create {topic} 1 1 retention.ms=-1\n write {topic} 0 1 5 20 {WHOLE}"))?;
         }
         self.run("kafka-consumer-groups.sh --bootstrap-server old:9092 --group billing --topic orders --reset-offsets --to-offset 40 --execute")?.success()?;
-        self.follow("migrate/cluster")?;
+        self.follow("migrate/restart")?;
 
         self.serve()?;
         self.copy_payments()?;

@@ -33,7 +33,7 @@ const TOP_LEVEL: &[&str] = &[
 const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 100;
 
-/// The workspace crates that the library of each crate may depend on, as shown in docs/embed/architecture.md.
+/// The workspace crates that the library of each crate may depend on, as shown in docs/design/architecture.md.
 const KNOWS: &[(&str, &str)] = &[
     ("guest", "kit"),
     ("guest/artifact", ""),

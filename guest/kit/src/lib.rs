@@ -56,7 +56,7 @@
 //! A host provides records only once; [`BufferedRecords`] lets later rules read them too.
 //!
 //! [`testing`] simulates a log, and [`harness`] runs the built module in a host's engine.
-//! `docs/modules/kit.md` describes how to write, test and deploy a module.
+//! `docs/embed/kit.md` describes how to write, test and deploy a module.
 #![no_std]
 
 extern crate alloc;

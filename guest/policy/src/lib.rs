@@ -3,7 +3,7 @@
 //! [`ExactMirroring`] judges one partition's part of a Produce request. It compiles natively and into the
 //! module of the same name, and keeps no state. `normal.rs` and `exact.rs` list the rules of each mode from
 //! top to bottom, one line per rule, in the order in which they are judged. Rule numbers (R4, R19) refer to
-//! `docs/reference/rules.md`, which defines each rule; numbers in brackets are Kafka error codes.
+//! `docs/specification/rules.md`, which defines each rule; numbers in brackets are Kafka error codes.
 #![no_std]
 
 extern crate alloc;

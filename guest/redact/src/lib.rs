@@ -1,4 +1,4 @@
-//! The module `redact`: masks or drops records by key, header or JSON field, as `docs/reference/redact.md` describes.
+//! The module `redact`: masks or drops records by key, header or JSON field, as `docs/rules/redact.md` describes.
 //!
 //! The module first judges all rules of `exact-mirroring`. It then reads the batches that would be appended,
 //! one at a time. It hands a batch back by `rewrite` if one of its records must be masked or dropped, and

@@ -13,7 +13,7 @@
 //!    failed write. [`Plan`] documents the order. [`Memory::apply`] is a complete implementation without a
 //!    disk, and [`contract::EpochHistory`] handles the epochs for any broker.
 //! 5. **Answer.** The response contains [`Plan::base_offset`], or the error code and the text of [`Denied`].
-//!    The broker fills the response's exact-produce tag (`docs/reference/tag.md`) from the state of the log, and from
+//!    The broker fills the response's exact-produce tag (`docs/specification/tag.md`) from the state of the log, and from
 //!    [`contract::Refusal::expected`] if the reason is `Diverged`.
 //!
 //! A broker depends on this crate and on `verbatim-batch`. It can also depend on `verbatim-artifact` to

@@ -1,4 +1,4 @@
-//! The format of scenario files, which `docs/modules/scenarios.md` describes. Unknown keys are errors.
+//! The format of scenario files, which `docs/embed/scenarios.md` describes. Unknown keys are errors.
 
 use std::collections::BTreeMap;
 

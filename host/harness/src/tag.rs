@@ -1,4 +1,4 @@
-//! The exact-produce tag of a scenario's request, whose bytes `docs/reference/tag.md` documents.
+//! The exact-produce tag of a scenario's request, whose bytes `docs/specification/tag.md` documents.
 
 use bytes::{Buf as _, TryGetError};
 use verbatim_engine::contract::EpochEntry;

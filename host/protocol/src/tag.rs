@@ -4,7 +4,7 @@
 //! In requests, it is part of the partition entry of Produce v9 and later. If a request has a tag, the
 //! partition's response contains another one with the same number. CreatePartitions (from v2) and
 //! IncrementalAlterConfigs (from v1) have a one-byte tag at their top level. All integers are big-endian.
-//! `docs/reference/tag.md` documents every byte with examples.
+//! `docs/specification/tag.md` documents every byte with examples.
 //!
 //! Decoding checks only the structure: version, length, count, and negative numbers other than -1 for absent
 //! values. The policy checks whether offsets and epochs are consistent (R26a and others).

@@ -1,4 +1,4 @@
-//! Which log a ListOffsets or OffsetForLeaderEpoch request to a copy is about. `docs/reference/tag.md` has the encoding.
+//! Which log a ListOffsets or OffsetForLeaderEpoch request to a copy is about. `docs/specification/tag.md` has the encoding.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ const RACKS: [&str; 3] = ["1:broker.rack=b", "2:broker.rack=c", "3:broker.rack=a
 #[test]
 #[ignore = "long: failovers in clusters of earlier versions"]
 fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(verbatim_tests::workspace().join("docs/operate/cluster.md"))?;
+    let page = std::fs::read_to_string(verbatim_tests::workspace().join("docs/exact/cluster.md"))?;
     let row = Regex::new(r"(?m)^\| (\d\S+) \| (required|optional) \|")?;
     let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
     ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");

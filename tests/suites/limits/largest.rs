@@ -87,7 +87,7 @@ fn the_largest_requests_of_every_api_stay_within_the_memory_limits() -> anyhow::
     host.stop()
 }
 
-/// Returns the sum from docs/operate/limits.md.
+/// Returns the sum from docs/reference/host-limits.md.
 fn sum() -> anyhow::Result<usize> {
     documented(&super::Limits {
         connections: CONNECTIONS,

@@ -248,7 +248,7 @@ fn restart(site: &mut Site, number: usize) -> anyhow::Result<()> {
     let file = site.clusters.folder().join(format!("gateway-{number}.toml")).display().to_string();
     let gateway = site.gateways.get_mut(number).context("no gateway")?;
     let own = [("/etc/verbatim/gateway.toml", file), ("9192", gateway.address().port().to_string())];
-    Page::read("runbooks/upgrade-gateways", &own)?.follow_with(|command| {
+    Page::read("operate/upgrade-gateways", &own)?.follow_with(|command| {
         let restarts = command == "systemctl restart verbatim-gateway";
         restarts.then(|| gateway.stop().and_then(|()| gateway.start_again())).transpose().map(|_| restarts)
     })?;

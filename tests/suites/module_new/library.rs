@@ -1,4 +1,4 @@
-//! A project with its own copy of the kit uses the crate `verbatim-harness` of a clone, as docs/modules/kit.md shows.
+//! A project with its own copy of the kit uses the crate `verbatim-harness` of a clone, as docs/embed/kit.md shows.
 
 use super::{Module, example};
 use anyhow::ensure;

@@ -72,7 +72,7 @@ fn step(page: &str, words: &str) -> anyhow::Result<Step> {
 fn a_wrong_committed_offset_in_a_page_is_found() -> anyhow::Result<()> {
     let printed = "\nGROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID\n\
                    billing orders 0 40 100 60 - - -\n";
-    let page = super::page("migrate/cluster")?;
+    let page = super::page("migrate/restart")?;
     step(&page, "--describe")?.check(Some(0), printed)?;
     for wrong in [" 41 ", " 4 ", " 400 ", " 140 "] {
         let error = step(&page.replace(" 40 ", wrong), "--describe")?.check(Some(0), printed).err();

@@ -22,7 +22,7 @@ use verbatim_tests::{BesideLog as _, wait_for};
 
 /// The number of connections in each wave, which exceeds the 1,000 that a host keeps.
 const WAVE: usize = 1_100;
-/// The limit of docs/operate/limits.md for 1,000 connections.
+/// The limit of docs/reference/host-limits.md for 1,000 connections.
 const MEMORY_KIB_MAX: u64 = 1_000 * 128 + 16 * 1_024;
 /// A size just below the limit for clients that are not authenticated.
 const LARGE: usize = 500 * 1_024;

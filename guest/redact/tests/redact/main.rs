@@ -1,4 +1,4 @@
-//! Tests of the behaviour that `docs/reference/redact.md` describes.
+//! Tests of the behaviour that `docs/rules/redact.md` describes.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
 mod configuration;

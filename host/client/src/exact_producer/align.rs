@@ -1,4 +1,4 @@
-//! Finds the offset at which a copy and its source diverge, as described in `docs/reference/tag.md`, "Realigning after
+//! Finds the offset at which a copy and its source diverge, as described in `docs/specification/tag.md`, "Realigning after
 //! error 1" (KIP-279).
 //!
 //! [`align`] sends OffsetForLeaderEpoch alternately to both sides until they return the same epoch. It uses

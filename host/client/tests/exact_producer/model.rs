@@ -1,6 +1,6 @@
 //! A simple model of a host with exact partitions that fails on demand.
 //!
-//! It implements the rules of `docs/reference/tag.md` that affect a producer: compare-and-append with epochs (R19,
+//! It implements the rules of `docs/specification/tag.md` that affect a producer: compare-and-append with epochs (R19,
 //! R22), gaps (R20), repetitions (R21, R26b), divergence (R23), decreasing epochs (R28), truncation (R31),
 //! and the source topic id (R26). The log is stored as plain bytes. Requests are executed in the order of
 //! their admission.

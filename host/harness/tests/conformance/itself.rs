@@ -125,7 +125,7 @@ fn differences_are_reported() {
 
 #[test]
 fn the_example_of_the_format_page_runs() {
-    let page = include_str!("../../../../docs/modules/scenarios.md");
+    let page = include_str!("../../../../docs/embed/scenarios.md");
     let example =
         page.split("```toml\n").nth(2).and_then(|rest| rest.split("```").next()).unwrap_or_default();
     let report = judged("example", example);

@@ -205,7 +205,7 @@ proptest! {
     }
 }
 
-const PAGE: &str = include_str!("../../../../docs/reference/tag.md");
+const PAGE: &str = include_str!("../../../../docs/specification/tag.md");
 
 /// Creates a whole Produce v9 frame with the first vector: topic "t", partition 0, no records.
 fn example_frame() -> Bytes {
@@ -232,11 +232,11 @@ fn example_response() -> Bytes {
 #[test]
 fn the_page_for_client_authors_shows_the_vectors_and_a_true_frame() {
     for line in VECTORS.lines().filter(|line| !line.starts_with('#')) {
-        assert!(PAGE.contains(line), "docs/reference/tag.md lacks the vector {line}");
+        assert!(PAGE.contains(line), "docs/specification/tag.md lacks the vector {line}");
     }
     for (what, bytes) in [("frame", example_frame()), ("response", example_response())] {
         let encoded: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(drawn(what), encoded, "the {what} drawn in docs/reference/tag.md");
+        assert_eq!(drawn(what), encoded, "the {what} drawn in docs/specification/tag.md");
     }
 }
 

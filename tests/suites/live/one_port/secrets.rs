@@ -1,4 +1,4 @@
-//! Follows `docs/runbooks/secrets.md` at clusters with SCRAM.
+//! Follows `docs/operate/secrets.md` at clusters with SCRAM.
 
 use super::list;
 use crate::live::tls::Authority;
