@@ -129,7 +129,7 @@ impl Host {
                 controller.offline.insert((id, node));
                 controller.expel(id, node);
             }
-            // The controller would elect another replica. No request can prevent this; see docs/limitations.md.
+            // The controller would elect another replica. No request can prevent this; see docs/reference/host-limits.md.
             Step::ElectUnclean if !is_active(&controller.image, seen().replicas[0]) => return,
             Step::Lead | Step::Elect | Step::ElectUnclean => {
                 if *step == Step::Lead || seen().replicas[0] == node {
