@@ -12,6 +12,7 @@ mod plain;
 mod renewal;
 mod repeated;
 mod secured;
+mod unseen;
 mod upgrade;
 
 use self::mirror::Mirror;

@@ -125,3 +125,98 @@ pub(crate) fn has_operation(acl: &Acl, operation: i8) -> bool {
     );
     acl.operation == ALL || acl.operation == operation || acl.allows && is_implied
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acl(change: impl FnOnce(&mut Acl)) -> Acl {
+        let mut acl = crate::fence::denial("orders");
+        change(&mut acl);
+        acl
+    }
+
+    #[test]
+    fn a_permission_includes_weaker_operations_and_a_denial_does_not() {
+        // The operation of the ACL, the one that is checked, and the results for a permission and a denial.
+        let cases = [
+            (ALL, ALTER, [true, true]),
+            (READ, READ, [true, true]),
+            (READ, WRITE, [false, false]),
+            (READ, DESCRIBE, [true, false]),
+            (WRITE, DESCRIBE, [true, false]),
+            (DELETE, DESCRIBE, [true, false]),
+            (ALTER, DESCRIBE, [true, false]),
+            (CREATE, DESCRIBE, [false, false]),
+            (ALTER_CONFIGS, DESCRIBE_CONFIGS, [true, false]),
+            (ALTER_CONFIGS, DESCRIBE, [false, false]),
+            (DESCRIBE, READ, [false, false]),
+        ];
+        for (own, checked, expected) in cases {
+            let applies = |allows| {
+                has_operation(
+                    &acl(|acl| {
+                        acl.operation = own;
+                        acl.allows = allows;
+                    }),
+                    checked,
+                )
+            };
+            assert_eq!([true, false].map(applies), expected, "{own} for {checked}");
+        }
+    }
+
+    #[test]
+    fn an_acl_applies_to_its_principal_and_its_addresses() {
+        let of = |principal: &str| acl(|acl| principal.clone_into(&mut acl.principal));
+        assert_eq!(
+            ["User:*", "User:a", "User:b"].map(|own| has_principal(&of(own), "User:a")),
+            [true, true, false]
+        );
+        assert_eq!(
+            ["User:*", "User:a", "User:a*", "Group:a"].map(is_for_several),
+            [false, false, true, true]
+        );
+        let from = |host: &str| acl(|acl| host.clone_into(&mut acl.host));
+        let cases = [
+            ("*", "10.0.0.1", true),
+            ("10.0.0.1", "10.0.0.1", true),
+            ("10.0.0.1", "10.0.0.2", false),
+            ("10.0.0.0/8", "10.0.0.2", true),
+            ("10.0.0.0/8", "10.1.0.0/16", true),
+            ("10.1.0.0/16", "10.0.0.0/8", false),
+            ("10.0.0.0/8", "*", false),
+        ];
+        for (own, host, expected) in cases {
+            assert_eq!(has_host(&from(own), host), expected, "{own} for {host}");
+        }
+        assert_eq!(["10.0.0.0/8", "10.0.0.1"].map(|host| is_for_network(&from(host))), [true, false]);
+    }
+
+    #[test]
+    fn a_pattern_includes_the_names_that_begin_with_its_prefix() {
+        let literal = |name| Pattern::literal(Acl::TOPIC, name);
+        let prefix = |name| Pattern { is_prefix: true, ..literal(name) };
+        let cases = [
+            (literal("ab"), literal("ab"), true),
+            (literal("a"), literal("ab"), false),
+            (literal("a"), prefix("a"), false),
+            (prefix("a"), literal("ab"), true),
+            (prefix("a"), prefix("ab"), true),
+            (prefix("a"), literal("b"), false),
+            (prefix("a"), Pattern::literal(Acl::GROUP, "ab"), false),
+        ];
+        for (wide, narrow, expected) in cases {
+            assert_eq!(wide.includes(narrow), expected, "{wide:?} and {narrow:?}");
+            assert_eq!(narrow.and_wider().any(|wider| wider == wide), expected, "{wide:?} above {narrow:?}");
+            assert_eq!(
+                narrow.overlaps(wide),
+                expected || narrow.includes(wide),
+                "{wide:?} beside {narrow:?}"
+            );
+        }
+        let acls = ["*", "orders", "notes"].map(|name| acl(|acl| name.clone_into(&mut acl.name)));
+        let covering = Index::new(&acls).covering(literal("orders"));
+        assert_eq!(Vec::from_iter(covering.iter().map(|acl| acl.name.as_str())), ["orders", "*"]);
+    }
+}

@@ -40,17 +40,11 @@ impl Exchange<'_, '_> {
         let listed = by_partition(&response, field::OFFSET);
         let found = partitions(&response, field::OFFSET, |offset| offset >= 0);
         let earlier = client.take_resets(&found).await?;
-        let lowered = listed.iter().filter(|(partition, _)| latest.contains(partition)).filter_map(
-            |(partition, end)| {
-                let earlier = *earlier.get(partition).filter(|earlier| *earlier < end)?;
-                // Below the log start, the member would reset its position again, and get the present end.
-                Some(async move {
-                    offset(cluster, partition, At::Earliest)
-                        .await
-                        .map(|start| (partition, start.max(earlier)))
-                })
-            },
-        );
+        // Below the log start, the member would reset its position again, and get the present end.
+        let lowered =
+            to_lower(&listed, &latest, &earlier).into_iter().map(|(partition, earlier)| async move {
+                offset(cluster, partition, At::Earliest).await.map(|start| (partition, start.max(earlier)))
+            });
         let lowered = BTreeMap::from_iter(try_join_all(Vec::from_iter(lowered)).await?);
         let offsets = listed.iter().map(|(partition, offset)| *lowered.get(partition).unwrap_or(offset));
         replace_numbers(&mut response, &[field::OFFSET], offsets.collect());
@@ -62,4 +56,41 @@ impl Exchange<'_, '_> {
 fn partitions(message: &Fields, name: &str, is_meant: impl Fn(i64) -> bool) -> BTreeSet<Partition> {
     let meant = by_partition(message, name).into_iter().filter(|(_, number)| is_meant(*number));
     meant.map(|(partition, _)| partition).collect()
+}
+
+/// Returns the partitions whose end a member has asked for, with their ends before the switch if these are lower.
+fn to_lower<'a>(
+    listed: &'a [(Partition, i64)],
+    latest: &BTreeSet<Partition>,
+    earlier: &BTreeMap<Partition, i64>,
+) -> Vec<(&'a Partition, i64)> {
+    let asked = listed.iter().filter(|(partition, _)| latest.contains(partition));
+    let lower = |(partition, end): &'a (Partition, i64)| {
+        Some((partition, *earlier.get(partition).filter(|earlier| *earlier < end)?))
+    };
+    asked.filter_map(lower).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reset_to_the_end_returns_to_the_end_before_the_switch() {
+        let of = |index| Partition { topic: "a".to_owned(), index };
+        // Whether the end was asked for, the offset in the response, the end before the switch, and the result.
+        let cases = [
+            (true, 9, Some(5), Some(5)),
+            (true, 5, Some(5), None),
+            (true, -1, Some(5), None),
+            (true, 9, None, None),
+            (false, 9, Some(5), None),
+        ];
+        for case @ (is_latest, listed, earlier, expected) in cases {
+            let listed = [(of(0), listed)];
+            let latest = BTreeSet::from([of(i32::from(!is_latest))]);
+            let earlier = earlier.map(|end| (of(0), end)).into_iter().collect();
+            assert_eq!(to_lower(&listed, &latest, &earlier).pop().map(|(_, end)| end), expected, "{case:?}");
+        }
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use verbatim_client::cluster::GroupOffset;
+
 use crate::cluster::link::ClusterLink;
 use crate::cluster::store::Entry;
 use crate::records::standby::difference;
@@ -19,18 +21,12 @@ impl ClusterLink {
         for (id, node) in listed.iter().filter(|(id, _)| groups.contains(id)) {
             by_node.entry(*node).or_default().push(id.as_str());
         }
-        let mut saved = self.store.under(SAVED);
-        saved.retain(|key, _| key.strip_prefix(SAVED).is_some_and(|id| groups.contains(id)));
+        let mut answers = Vec::new();
         for (node, ids) in by_node {
-            for (id, offsets) in ids.iter().zip(owner.cluster.offsets_of_groups(node, &ids).await) {
-                // After an error, the group keeps its saved commits. A fail-over names the group either way.
-                let (Ok(offsets), mut commits) = (offsets, Commits::new()) else { continue };
-                for one in offsets {
-                    commits.entry(one.partition.topic).or_default().insert(one.partition.index, one.offset);
-                }
-                saved.insert(format!("{SAVED}{id}"), serde_json::to_vec(&commits)?.into());
-            }
+            let offsets = owner.cluster.offsets_of_groups(node, &ids).await;
+            answers.extend(ids.into_iter().zip(offsets.into_iter().map(|offsets| offsets.ok().map(commits))));
         }
+        let saved = updated(self.store.under(SAVED), groups, answers)?;
         self.store.write(&difference(self.store.under(SAVED), saved)).await
     }
 
@@ -44,6 +40,29 @@ impl ClusterLink {
     }
 }
 
+fn commits(offsets: Vec<GroupOffset>) -> Commits {
+    let mut commits = Commits::new();
+    for one in offsets {
+        commits.entry(one.partition.topic).or_default().insert(one.partition.index, one.offset);
+    }
+    commits
+}
+
+/// Returns the records for these groups after their owner's answers. After an error, a group keeps its saved commits, and a
+/// fail-over names it either way.
+fn updated<V: From<Vec<u8>>>(
+    mut saved: BTreeMap<String, V>,
+    groups: &BTreeSet<String>,
+    answers: Vec<(&str, Option<Commits>)>,
+) -> serde_json::Result<BTreeMap<String, V>> {
+    saved.retain(|key, _| key.strip_prefix(SAVED).is_some_and(|id| groups.contains(id)));
+    for (id, commits) in answers {
+        let Some(commits) = commits else { continue };
+        saved.insert(format!("{SAVED}{id}"), serde_json::to_vec(&commits)?.into());
+    }
+    Ok(saved)
+}
+
 fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
     Some((key.strip_prefix(SAVED)?.to_owned(), serde_json::from_slice(value).ok()?))
 }
@@ -51,6 +70,23 @@ fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_answer_replaces_the_commits_of_a_group() -> serde_json::Result<()> {
+        let record = |id: &str, value: &str| (format!("{SAVED}{id}"), value.as_bytes().to_vec());
+        let saved = ["answered", "failed", "returned", "unlisted"].map(|id| record(id, "old"));
+        let groups = ["answered", "failed", "new", "unlisted"].map(str::to_owned).into();
+        let answers =
+            vec![("answered", Some(Commits::new())), ("failed", None), ("new", Some(Commits::new()))];
+        let expected = [
+            record("answered", "{}"),
+            record("failed", "old"),
+            record("new", "{}"),
+            record("unlisted", "old"),
+        ];
+        assert_eq!(updated(saved.into(), &groups, answers)?, BTreeMap::from(expected));
+        Ok(())
+    }
 
     #[test]
     fn the_kept_commits_are_read() {

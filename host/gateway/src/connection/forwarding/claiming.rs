@@ -1,6 +1,8 @@
 //! Chooses the cluster for topics, groups and transactional ids that are first used between two waves. Those that exist
 //! in the cluster with the route stay there.
 
+mod owners;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -11,10 +13,10 @@ use verbatim_switch::{Effect, Era, Eras, KeyType, Resource, Subject, only_while}
 
 use super::admission::{Ticket, enter};
 use super::{Forwarder, upstream};
-use crate::api;
 use crate::shared::Shared;
 use crate::translation::FIND_COORDINATOR_VERSION;
 use crate::upstream::NO_LEASE;
+use owners::{Owner, TopicUse, Verdict};
 
 const REMEDY: &str = "Check that the gateway can read and write its own topic. Clients keep trying.";
 
@@ -35,9 +37,7 @@ impl Forwarder<'_> {
             new.partition(|(resource, _)| *resource == Resource::Topic);
         let mut claims =
             self.of_topics(eras, ticket, topics.into_iter().map(|(_, name)| name.as_str()).collect()).await?;
-        if !ticket.api.only_reads()
-            && ![api::OFFSET_FETCH, api::DELETE_GROUPS, api::OFFSET_DELETE].contains(&ticket.api.key)
-        {
+        if owners::claims_coordinated(ticket.api.key, ticket.api.only_reads()) {
             for (resource, name) in others {
                 claims.extend(
                     self.of_coordinated(eras, *resource, name)
@@ -67,30 +67,28 @@ impl Forwarder<'_> {
         mut topics: Vec<&'t str>,
     ) -> Result<Claims<'t>, Closed> {
         let application = Arc::clone(&self.application);
-        let changes = !ticket.api.only_reads();
+        let request = TopicUse {
+            key: ticket.api.key,
+            changes: !ticket.api.only_reads(),
+            may_create: ticket.may_create_topics,
+            is_transactional: eras.is_transactional(&application),
+        };
         let wanted = |topic: &str| eras.for_new(&application, Resource::Topic, topic);
-        topics.retain(|topic| {
-            !topic.starts_with("__")
-                && (changes || ticket.api.key == api::METADATA && eras.is_away(wanted(topic)))
-        });
-        // A claim for a Metadata request is risky: the brokers may not auto-create the topic, and someone may then
-        // create it directly in the cluster with the route. Only transactional applications need such an early claim.
-        let creates = ticket.may_create_topics && (changes || eras.is_transactional(&application));
+        topics.retain(|topic| request.concerns(topic, eras.is_away(wanted(topic))));
         let at_home = self.errors(&eras.rest, &topics).await?;
         let mut claims = Claims::new();
         for topic in topics {
-            let era = match at_home.get(topic).copied().flatten() {
-                Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidTopicException) => continue,
-                Some(ErrorCode::UnknownTopicOrPartition)
-                    if creates || self.is_only_away(eras, wanted(topic), topic).await? =>
-                {
-                    wanted(topic)
+            let owner = match request.judge(at_home.get(topic).copied().flatten()) {
+                Verdict::Claim(owner) => Some(owner),
+                Verdict::Leave => None,
+                Verdict::UnlessOnlyAway(_) if self.is_only_away(eras, wanted(topic), topic).await? => {
+                    Some(Owner::OfApplication)
                 }
-                Some(ErrorCode::UnknownTopicOrPartition) if ticket.api.key == api::CREATE_TOPICS => continue,
-                _ if changes => &eras.rest,
-                _ => continue,
+                Verdict::UnlessOnlyAway(otherwise) => otherwise,
             };
-            claims.push((Resource::Topic, topic, era.number));
+            let era =
+                owner.map(|owner| if owner == Owner::Home { eras.rest.number } else { wanted(topic).number });
+            claims.extend(era.map(|era| (Resource::Topic, topic, era)));
         }
         Ok(claims)
     }
@@ -121,8 +119,7 @@ impl Forwarder<'_> {
             .collect())
     }
 
-    /// Chooses the era of a new group or transactional id. Returns `None` if the client is not authorized for it, so
-    /// that it cannot fill the topic of the gateways with claims.
+    /// Chooses the era of a new group or transactional id. Returns `None` if the client is not authorized for it.
     async fn of_coordinated(
         &mut self,
         eras: &Eras,
@@ -134,8 +131,7 @@ impl Forwarder<'_> {
             FindCoordinatorRequest::default().with_key_type(kind as i8).with_key(name.to_owned().into());
         let found =
             self.session.look_up(&eras.rest, FIND_COORDINATOR_VERSION, request).await.map_err(upstream)?;
-        let denials = [ErrorCode::GroupAuthorizationFailed, ErrorCode::TransactionalIdAuthorizationFailed];
-        if denials.map(ErrorCode::number).contains(&found.error_code) {
+        if owners::is_denied(found.error_code) {
             return Ok(None);
         }
         let wanted = eras.for_new(&self.application, resource, name);
