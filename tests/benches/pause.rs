@@ -1,24 +1,18 @@
 //! Measures the longest wait of a write in a live migration of many small applications, between single brokers.
 //!
-//! The case `transactions` has three brokers in each cluster, and producers with small transactions instead.
-//!
 //! `VERBATIM_PARTS` selects among the cases, and `VERBATIM_BENCH_ROUNDS` sets the number of switches of each. The logs of the
 //! commands are written to `target/bench`.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use serde_json::Value;
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
-use verbatim_tests::kafka::operator::Operator;
-use verbatim_tests::kafka::target::at_leader;
 use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::{Crowd, Plain, Size};
 use verbatim_tests::parts::is_selected;
-use verbatim_tests::run::Killed;
-use verbatim_tests::{bench, tools, workspace};
+use verbatim_tests::{bench, workspace};
 
 const SMALL: Size = Size { applications: 20, partitions: 10, idle_ids: 0 };
 const LARGE: Size = Size { applications: 200, ..SMALL };
@@ -34,11 +28,6 @@ const CASES: [(&str, Size, [u64; 2]); 9] = [
     ("wave", SMALL, [0, 0]),
     ("wave-of-10000", SMALL, [0, 0]),
 ];
-/// The name of a case and its topic, and its partitions, its producers, and the transactions of each producer in a second.
-const TRANSACTIONS: &str = "transactions";
-const TRAFFIC: [u32; 3] = [3, 8, 10];
-/// The time for which they write before the migration.
-const HISTORY: Duration = Duration::from_secs(34);
 /// The time for automatic commits, and for the writes without a switch.
 const CALM: Duration = Duration::from_secs(6);
 
@@ -80,37 +69,5 @@ fn main() -> anyhow::Result<()> {
             );
         }
     }
-    if is_selected(TRANSACTIONS) { with_transactions() } else { Ok(()) }
-}
-
-/// Migrates a topic with three replicas to a distant cluster, while each transaction writes to all its partitions.
-fn with_transactions() -> anyhow::Result<()> {
-    let distances = [Duration::ZERO, Duration::from_millis(30)];
-    let mut site = Plain::start_with(3, distances, &[])?.context("Kafka is missing")?;
-    let [partitions, ..] = TRAFFIC;
-    Operator::start(&site.active().bootstrap())?
-        .run(&format!("create {TRANSACTIONS} {partitions} 3 min.insync.replicas=2"))?;
-    let python = tools::python("committing.py")?.context("Python is missing")?;
-    let mut command = Command::new(python.program());
-    command.args(python.script()).args([&site.gateway.bootstrap(), TRANSACTIONS]);
-    let _producers = Killed(command.args(TRAFFIC.map(|number| number.to_string())).spawn()?);
-    thread::sleep(HISTORY);
-    let before = end(&site)?;
-    thread::sleep(CALM);
-    // Each transaction has a record and a marker in the partition.
-    let rate = (end(&site)? - before) / 2 / i64::try_from(CALM.as_secs())?;
-    let began = Instant::now();
-    let ended = site.switch()?;
-    let seconds = began.elapsed().as_secs();
-    fs::write(workspace().join("target/bench/pause-transactions.log"), ended.to_string())?;
-    let moved = end(&site)?;
-    thread::sleep(CALM);
-    ensure!(end(&site)? > moved, "the producers have stopped");
-    println!("\n{rate} transactions a second, 30 ms away: {seconds} s, {}", ended.last("migration-end")?);
     Ok(())
-}
-
-fn end(site: &Plain) -> anyhow::Result<i64> {
-    let name = (TRANSACTIONS, 0);
-    at_leader(&site.active().addresses(), name, |leader| Ok(leader.latest(name)?.0))
 }

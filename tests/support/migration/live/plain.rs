@@ -19,7 +19,7 @@ const SETTINGS: [&str; 6] = [
     "transaction.state.log.replication.factor=1",
     "group.initial.rebalance.delay.ms=3000",
 ];
-const OF_NEW: [&str; 2] = ["cluster.id=dGhlLW5ldy1jbHVzdGVyIQ", "2:node.id=3"];
+const ID_OF_NEW: &str = "cluster.id=dGhlLW5ldy1jbHVzdGVyIQ";
 
 /// The running servers.
 pub struct Plain {
@@ -75,8 +75,12 @@ impl Plain {
         [to_old, to_new]: [Duration; 2],
         settings: &[&str],
     ) -> anyhow::Result<Option<Self>> {
+        // With several brokers, the new cluster has a node id that the old one lacks.
+        let last = brokers.max(2);
+        let other_node = format!("{last}:node.id={}", last + 1);
+        let of_new = [settings, &[ID_OF_NEW, &other_node]].concat();
         let (old, new) = std::thread::scope(|scope| {
-            let new = scope.spawn(|| cluster(brokers, to_new, &[settings, &OF_NEW].concat()));
+            let new = scope.spawn(|| cluster(brokers, to_new, &of_new));
             (cluster(brokers, to_old, settings), new.join().unwrap_or_else(|_| Err(anyhow!("a panic"))))
         });
         let Some(((old, near), (new, far))) = old?.zip(new?) else { return Ok(None) };
