@@ -8,6 +8,10 @@ fn each_statement_has_one_thought() -> anyhow::Result<()> {
     let binding = Regex::new(r"(?m)^ *(?:let )?\([^=;]*,[^=;]*\) =\s+\(")?;
     let mut found = Vec::new();
     super::for_each_file(&["rs"], |path, text| {
+        // These programs stay as they were written for a release.
+        if path.parent().is_some_and(|folder| folder.ends_with("tests/kept")) {
+            return Ok(());
+        }
         let tuples = binding.find_iter(text).filter(|one| text.get(one.end()..).is_some_and(ends_statement));
         found.extend(tuples.map(|one| format!("{}: {}", path.display(), one.as_str().trim())));
         Ok(())

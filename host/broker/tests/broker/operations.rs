@@ -39,11 +39,21 @@ const UNKNOWN: &[(i16, &str)] = &[(88, "StreamsGroupHeartbeat"), (89, "StreamsGr
 #[test]
 fn tables_match_the_code() {
     let properties = "| config | type | default | acted on | change | meaning |";
-    check_table("topic-properties", "configs", properties, PROPERTIES.iter().map(property_row));
+    check_table("reference/topic-properties", "configs", properties, PROPERTIES.iter().map(property_row));
     let metrics = "| metric | type | unit | labels | meaning |";
-    check_table("metrics", "metrics", metrics, FAMILIES.iter().map(metric_row));
-    check_table("protocol", "wire", "| API | versions | not supported |", APIS.iter().map(api_row));
-    check_table("protocol", "not served", "| feature | APIs | reason |", NOT_SERVED.iter().map(reason_row));
+    check_table("reference/metrics", "metrics", metrics, FAMILIES.iter().map(metric_row));
+    check_table(
+        "specification/protocol",
+        "wire",
+        "| API | versions | not supported |",
+        APIS.iter().map(api_row),
+    );
+    check_table(
+        "specification/protocol",
+        "not served",
+        "| feature | APIs | reason |",
+        NOT_SERVED.iter().map(reason_row),
+    );
     assert_eq!(ApiKey::Produce.api().min, 3, "the text above the table names this version");
 }
 
@@ -59,9 +69,9 @@ fn check_table(name: &str, mark: &str, heading: &str, rows: impl Iterator<Item =
         return;
     }
     for (line, (is, must_be)) in (1..).zip(before.lines().zip(text.lines())) {
-        assert_eq!(is, must_be, "docs/reference/{name}.md:{line}: set VERBATIM_UPDATE_DOCS=1 to update it");
+        assert_eq!(is, must_be, "docs/{name}.md:{line}: set VERBATIM_UPDATE_DOCS=1 to update it");
     }
-    assert_eq!(before, text, "set VERBATIM_UPDATE_DOCS=1 to update docs/reference/{name}.md");
+    assert_eq!(before, text, "set VERBATIM_UPDATE_DOCS=1 to update docs/{name}.md");
 }
 
 #[test]
@@ -78,7 +88,7 @@ fn every_api_of_kafka_is_supported_or_has_a_reason() {
 
 #[test]
 fn error_codes_are_documented_as_they_are() {
-    let text = std::fs::read_to_string(page("protocol")).unwrap();
+    let text = std::fs::read_to_string(page("specification/protocol")).unwrap();
     let documented: Vec<&str> = text[table(&text, "errors")].lines().collect();
     let answered = ErrorCode::ALL.iter().filter(|code| **code != ErrorCode::None);
     let known: Vec<String> = answered.map(|code| error_start(*code)).collect();
@@ -140,7 +150,7 @@ fn error_start(code: ErrorCode) -> String {
 }
 
 fn page(name: &str) -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/{name}.md"))
 }
 
 /// Returns the position of the table after a marker, including its header.
