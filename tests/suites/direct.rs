@@ -10,6 +10,7 @@ mod existing;
 mod faults;
 mod kinds;
 mod logs;
+mod lowered;
 mod mirror;
 mod sharing;
 
@@ -29,7 +30,7 @@ use verbatim_tests::{bench, not_run, soak, wait_for};
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// The parts of a short run.
-const SHORT: [&str; 6] = ["source", "admin", "existing", "truncated", "chains", "faults"];
+const SHORT: [&str; 7] = ["source", "admin", "existing", "truncated", "lowered", "chains", "faults"];
 
 /// The settings of the target, after [`LIVELY`]. Its brokers quickly forget producers whose records are old, and a busy
 /// machine rarely causes an election.
@@ -79,10 +80,12 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
         together(vec![("absent", Box::new(|| absent::a_late_replica_loses_its_fillers(&mut scene)))]);
     let continued =
         together(vec![("truncated", Box::new(|| absent::a_truncated_replica_delays_no_filler(&mut scene)))]);
+    let restored = together(vec![("lowered", Box::new(|| lowered::a_kept_copy_gets_its_config(&scene)))]);
     let chained =
         together(vec![("chains", Box::new(|| chains::keep_offsets_and_replicas(&mut scene, seeds[4])))]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);
-    let failures = [copied, cleaned, continued, chained, survived].into_iter().filter_map(Result::err);
+    let failures =
+        [copied, cleaned, continued, restored, chained, survived].into_iter().filter_map(Result::err);
     let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
     Ok(())

@@ -197,10 +197,10 @@ impl Job<'_> {
         let chained = markers.iter().filter(|one| one.producer_id == producer).count();
         ensure!(chained > markers.len() / 2, "only {chained} of {} markers are in chains", markers.len());
         self.mirror.stop()?;
+        let restored = format!("setting {TOPIC} {MIN_INSYNC}");
         let output =
             run::run_within(&mut target.verbatim(User::Admin, &format!("promote {TOPIC}"))?, b"", PATIENCE)?;
         ensure!(output.status.success(), "{output}");
-        let restored = format!("setting {TOPIC} {MIN_INSYNC}");
         wait_for("the final config", PATIENCE, || Ok((target.run(&restored)? == "3").then_some(())))
     }
 }

@@ -70,7 +70,11 @@ fn no_chains(scene: &Scene) -> anyhow::Result<()> {
     let (names, selection) = topics::fill(&scene.old, "no-chains", &[Kind::Transactions])?;
     let options = format!("{selection} --replication-factor 2 --target-config min.insync.replicas=2");
     let usual = scene.relay(Profile::default())?;
-    scene.migrate(&usual, &format!("{options} --dry-run"))?.end(0)?.never_says(&["two round trips"])?;
+    scene
+        .migrate(&usual, &format!("{options} --dry-run"))?
+        .end(0)?
+        .says(&["can have min.insync.replicas=1"])?
+        .never_says(&["two round trips"])?;
     let rule = |name: &str, value: Option<&str>, _: Option<&str>| match (name, value) {
         ("min.insync.replicas", Some("1")) => Verdict::Refuse(ErrorCode::PolicyViolation.number()),
         _ => Verdict::Accept,

@@ -132,11 +132,13 @@ async fn undo(
     );
     remove_copies(config, clusters, &now, &examined, &mut report).await?;
     if let Some((topic, why)) = examined.kept.first_key_value() {
+        let kept = Vec::from_iter(examined.kept.keys().map(String::as_str));
+        target.with_address(target.copies.end_lowering(&kept).await)?;
         bail!(
             "applications can use {} again, but {} keeps {}: {topic}, {why}",
             source.address(),
             target.address(),
-            named(&Vec::from_iter(examined.kept.keys()))
+            named(&kept)
         );
     }
     remove_additions(config, clusters, &now, &mut report).await?;
@@ -224,6 +226,7 @@ async fn remove_copies(
     if let Err(error) = deletion::delete_topics(&found, &examined.ends).await {
         if error.is::<deletion::Refused>() {
             target.with_address(target.copies.revive(&created).await)?;
+            target.with_address(target.copies.end_lowering(&created).await)?;
         }
         return Err(error);
     }

@@ -117,6 +117,20 @@ impl Copies {
         self.advance_all(aborted.map(|state| state.then(Stage::Copy)).collect()).await.map(drop)
     }
 
+    /// Restores the `min.insync.replicas` of copies that outlast an abort, because someone may be using them.
+    ///
+    /// # Errors
+    /// The cluster refuses the change.
+    #[doc(hidden)]
+    pub async fn end_lowering(&self, topics: &[&str]) -> Result<(), ClusterError> {
+        let ignored = IgnoredChanges::default();
+        for (topic, state) in self.claims.states(topics).await? {
+            let ended = self.claims.end_lowering(&state, &ignored, None).await;
+            ended.map_err(|denied| kept(&topic, &format!("it keeps min.insync.replicas=1: {denied}")))?;
+        }
+        Ok(())
+    }
+
     /// Gives a continued topic its earlier configs and its [fence], and makes it an ordinary topic. It keeps the copied records.
     /// No mirror must be running for it.
     ///

@@ -1,6 +1,7 @@
 //! Combines the requests of many partitions to their leaders. It never repeats a request, because only the caller can find
 //! out whether a write has happened.
 
+mod calls;
 mod chains;
 mod exchange;
 mod in_sync;

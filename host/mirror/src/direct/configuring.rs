@@ -14,7 +14,7 @@ use verbatim_client::cluster::TopicSettings;
 use super::claims::Claims;
 use super::held::{ROLLING, is_for_cleaning};
 use super::records::{CopyState, Fillers, HeldConfigs};
-use crate::configs::Change;
+use crate::configs::{Change, MIN_INSYNC};
 use crate::lock;
 use crate::requests::Denied;
 pub(crate) use steps::{Cause, UnappliedChange, first_step};
@@ -210,6 +210,27 @@ impl IgnoredChanges {
 }
 
 impl Claims {
+    /// Gives a [lowered](super::lowering) copy its final `min.insync.replicas`. `real` has its configs, if they are known.
+    pub(super) async fn end_lowering(
+        &self,
+        state: &Arc<CopyState>,
+        ignored: &IgnoredChanges,
+        real: Option<TopicSettings>,
+    ) -> Result<(), Denied> {
+        let configs = self.store.held_configs(&state.claim)?;
+        if !configs.holds(MIN_INSYNC) {
+            return Ok(());
+        }
+        let real = match real {
+            Some(real) => real,
+            None => self.real_configs(&state.claim.topic).await?,
+        };
+        let mut changes = configs.to_promote(&real);
+        changes.retain(|(name, _)| name == MIN_INSYNC);
+        let unmet = Configuring::copy(self, ignored, state, real).apply(changes).await?;
+        unmet.first().map_or(Ok(()), |unmet| Err(Denied::Unsupported(unmet.to_string())))
+    }
+
     /// Checks whether the target would let [`Configuring::apply`] make these changes, as far as it tells in advance.
     pub(crate) async fn validate_steps(
         &self,

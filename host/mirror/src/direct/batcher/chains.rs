@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use verbatim_net::client::{ClientError, Connection};
 
-use super::exchange::{self, Pending, Responses, after_write};
+use super::calls::{self, Pending, Responses, after_write};
 use super::{Job, PartitionLeader, Request};
 use crate::mutant::Mutant;
 use crate::requests::REPLICATION_MS;
@@ -21,7 +21,7 @@ pub(super) async fn submit(connection: &Connection, jobs: &[Job]) -> Result<Pend
         sent.extend(in_time(submit_link(connection, jobs, position)).await?);
     }
     let last = jobs.iter().filter_map(|job| Some((&job.leader, job.requests.last()?)));
-    sent.push(in_time(exchange::append(connection, last.collect(), REPLICATION_MS)).await?);
+    sent.push(in_time(calls::append(connection, last.collect(), REPLICATION_MS)).await?);
     Ok(Box::pin(async move {
         let mut all = Responses::default();
         for responses in sent {
@@ -38,18 +38,18 @@ async fn submit_link(
     position: usize,
 ) -> Result<Option<Pending>, ClientError> {
     let links: Vec<(&PartitionLeader, &Request)> =
-        exchange::round(jobs, position).filter(|(_, one)| matches!(one, Request::Link(..))).collect();
+        calls::round(jobs, position).filter(|(_, one)| matches!(one, Request::Link(..))).collect();
     // A probe, which has no permit, would notice this mutant and prevent chains.
     if Mutant::AnsweredChain.is_active() && jobs.iter().any(|job| job.permit.is_some()) {
-        drop(exchange::append(connection, links.clone(), REPLICATION_MS).await?);
+        drop(calls::append(connection, links.clone(), REPLICATION_MS).await?);
     } else {
-        let (version, request) = exchange::produce(connection, &links)?;
+        let (version, request) = calls::produce(connection, &links)?;
         connection.send_unanswered(version, &request.with_acks(0)).await?;
     }
     if links.iter().all(|(_, link)| link.markers().is_none()) {
         return Ok(None);
     }
-    exchange::write_markers(connection, links).await.map(Some)
+    calls::write_markers(connection, links).await.map(Some)
 }
 
 async fn in_time<T>(write: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {

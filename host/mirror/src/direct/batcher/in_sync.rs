@@ -9,7 +9,7 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::MetadataResponse;
 
-use super::exchange::after_write;
+use super::calls::after_write;
 use super::{Failure, Job, Outcome};
 use crate::direct::lowering::shortage;
 use crate::requests::metadata;

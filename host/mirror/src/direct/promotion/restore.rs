@@ -93,18 +93,10 @@ impl Run<'_> {
     }
 
     async fn raise(&self, Open { state, .. }: &Open, real: Option<TopicSettings>) -> Result<(), Denied> {
-        let configs = self.claims.store.held_configs(&state.claim)?;
-        if state.stage != Stage::Sealed || !configs.holds(MIN_INSYNC) {
+        if state.stage != Stage::Sealed {
             return Ok(());
         }
-        let real = match real {
-            Some(real) => real,
-            None => self.claims.real_configs(&state.claim.topic).await?,
-        };
-        let mut changes = configs.to_promote(&real);
-        changes.retain(|(name, _)| name == MIN_INSYNC);
-        let unmet = Configuring::copy(self.claims, &self.ignored, state, real).apply(changes).await?;
-        unmet.first().map_or(Ok(()), |unmet| Err(Denied::Unsupported(unmet.to_string())))
+        self.claims.end_lowering(state, &self.ignored, real).await
     }
 
     /// Changes the configs of all topics with few requests, as far as the target agrees at once. Returns true if none is left.

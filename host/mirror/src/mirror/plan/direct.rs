@@ -2,6 +2,7 @@
 
 mod chains;
 mod gaps;
+mod policy;
 mod rehearsal;
 mod services;
 

@@ -4,7 +4,7 @@ use verbatim_client::cluster::TopicSettings;
 
 use super::super::types::{PlannedTopic, Step};
 use super::TargetAbilities;
-use super::services::refuses;
+use super::policy::refuses;
 use crate::configs::MIN_INSYNC;
 use crate::direct::chains;
 use crate::direct::held::{LOWERED, is_lowered, restamps};
@@ -19,18 +19,48 @@ const NOT_RENEWABLE: &str =
 const RESTAMPS: &str = "the topic has message.timestamp.type=LogAppendTime";
 const NOT_LOWERED: &str = "the target does not let this user lower min.insync.replicas during the copy";
 
+const LOWERING: &str = "until its promotion, the copy can have min.insync.replicas=1, so that many transactions share a round trip; \
+    its records count as copied only with the final number of replicas";
+
+/// The prospect of chains for a topic.
+#[derive(Debug, Default)]
+pub(super) enum Chains {
+    /// It needs no markers, or the target refuses them.
+    #[default]
+    Irrelevant,
+    Possible {
+        needs_lowering: bool,
+    },
+    Impossible(String),
+}
+
+impl Chains {
+    pub(super) const fn are_possible(&self) -> bool {
+        matches!(self, Self::Possible { .. })
+    }
+
+    /// Returns what an operator should know.
+    pub(super) fn note(&self) -> Option<String> {
+        match self {
+            Self::Possible { needs_lowering: true } => Some(LOWERING.to_owned()),
+            Self::Impossible(why) => Some(format!("each transaction takes two round trips, because {why}")),
+            _ => None,
+        }
+    }
+}
+
 impl TargetAbilities {
-    /// Returns the reason why the copy of a topic with these configs gets its markers one after the other.
-    pub(super) async fn obstacle_to_chains(
+    /// Returns how the copy of a topic with these configs gets its markers.
+    pub(super) async fn foresee_chains(
         &self,
         direct: &DirectTarget,
         planned: &PlannedTopic,
         topic: &TopicSettings,
-    ) -> Result<Option<String>, PartitionError> {
+    ) -> Result<Chains, PartitionError> {
         let claims = &direct.claims;
         let name = &planned.target_topic;
         if planned.step != Step::Create && !is_renewable(direct, planned) {
-            return Ok(Some(NOT_RENEWABLE.to_owned()));
+            return Ok(Chains::Impossible(NOT_RENEWABLE.to_owned()));
         }
         let created = claims.create(vec![requests::topic(name, 1, None, [])], true).await.pop();
         let at_target = match created {
@@ -39,20 +69,22 @@ impl TargetAbilities {
         };
         let topic = &direct.with_chosen(topic.clone());
         if restamps(topic) || restamps(&at_target) {
-            return Ok(Some(RESTAMPS.to_owned()));
+            return Ok(Chains::Impossible(RESTAMPS.to_owned()));
         }
-        if !is_lowered(topic) || !is_lowered(&at_target) {
+        let needs_lowering = !is_lowered(topic) || !is_lowered(&at_target);
+        if needs_lowering {
             let denied =
                 permissions::denied(claims, name, planned.step == Step::Create).await.map_err(of_target)?;
             let ask = || refuses(claims, name, &[], &[(MIN_INSYNC, LOWERED)]);
             if denied.contains(&Operation::AlterConfigs) || *self.refuses_lowering.get_or_init(ask).await {
-                return Ok(Some(NOT_LOWERED.to_owned()));
+                return Ok(Chains::Impossible(NOT_LOWERED.to_owned()));
             }
         }
         let probe = self
             .unfit_for_chains
             .get_or_try_init(async || Ok(chains::probe(direct.clients(), None).await?.err()));
-        probe.await.cloned().map_err(of_target)
+        let obstacle = probe.await.map_err(of_target)?;
+        Ok(obstacle.clone().map_or(Chains::Possible { needs_lowering }, Chains::Impossible))
     }
 }
 

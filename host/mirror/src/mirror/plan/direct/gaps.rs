@@ -14,6 +14,7 @@ use super::super::partitions::{ASKING_MAX, SourceLogs};
 use super::super::types::DirectNote::{self, Caveat, Filling};
 use super::super::types::{PlannedPartition, PlannedTopic, Step};
 use super::TargetAbilities;
+use super::chains::Chains;
 use crate::committed::Scan;
 use crate::direct::gap_method::{Cost, GapMethod, Gaps, scaled};
 use crate::direct::held::CLEANUP_POLICY;
@@ -61,9 +62,7 @@ struct Total {
     filled: Cost,
     marked: Cost,
     effort: Effort,
-    /// True if its markers are written in chains, or else the reason if they could be.
-    has_chains: bool,
-    without_chains: Option<String>,
+    chains: Chains,
 }
 
 impl Total {
@@ -75,7 +74,7 @@ impl Total {
         round_trip: Duration,
     ) {
         let mark = |gaps| match gap_method {
-            Some(_) if self.has_chains => GapMethod::cost_in_chains(gaps, round_trip),
+            Some(_) if self.chains.are_possible() => GapMethod::cost_in_chains(gaps, round_trip),
             gap_method => gap_method.map(|method| method.cost_in_copy(gaps, round_trip)).unwrap_or_default(),
         };
         let start = Cost::of_fillers(one.before_start, false, round_trip);
@@ -86,7 +85,7 @@ impl Total {
             gaps: filled.time.saturating_add(marked.time),
             start_work: start.work,
             gaps_work: filled.work.saturating_add(marked.work),
-            has_chains: self.has_chains,
+            has_chains: self.chains.are_possible(),
             per_offset: scaled(mark(one.latest.0).time, 1, one.latest.1),
         };
         self.effort.partitions.insert(partition, effort);
@@ -166,11 +165,7 @@ impl TargetAbilities {
             let gap_method = FatalError::check_gaps(&what, marked, self.gap_method.clone(), direct)
                 .map_err(PartitionError::Fatal)?;
             notes.push(Filling(format!("{what} are filled with {}: {}", gap_method.name(), total.marked)));
-            notes.extend(
-                total
-                    .without_chains
-                    .map(|why| Filling(format!("each gap takes two round trips, because {why}"))),
-            );
+            notes.extend(total.chains.note().map(Caveat));
         } else if !has_fillers {
             notes.push(Filling("no gaps were found".to_owned()));
         }
@@ -230,8 +225,7 @@ impl TargetAbilities {
         if gap_method == Some(GapMethod::Markers)
             && sampled.iter().any(|one| one.has_transactions || one.marked.count > 0)
         {
-            all.without_chains = self.obstacle_to_chains(direct, planned, topic).await?;
-            all.has_chains = all.without_chains.is_none();
+            all.chains = self.foresee_chains(direct, planned, topic).await?;
         }
         for (of, mut one) in planned.partitions.iter().zip(sampled) {
             if !may_delete {

@@ -6,14 +6,13 @@ use super::super::partitions::SourceLogs;
 use super::super::types::{DirectNote, PlannedTopic, Step};
 use super::TargetAbilities;
 use super::gaps::Fillable;
+use super::policy::refuses;
 use crate::direct::Effort;
-use crate::direct::claims::Claims;
 use crate::direct::gap_method::is_redpanda;
 use crate::direct::held::{CLEANUP_POLICY, DIRTY_RATIO, ROLLING};
 use crate::direct::permissions::Operation;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::DirectTarget;
-use crate::requests::{self, Denied};
 
 /// The topics of applications in Redpanda's default of `kafka_nodelete_topics`.
 const PROTECTED: [&str; 2] = ["_schemas", "_redpanda.audit_log"];
@@ -60,18 +59,4 @@ impl TargetAbilities {
         }
         self.check_gaps(source, direct, planned, topic, assumed, notes).await
     }
-}
-
-/// Returns true if the target would create a topic with the configs `usual`, but not with `more` too.
-pub(super) async fn refuses(
-    claims: &Claims,
-    name: &str,
-    usual: &[(&str, &str)],
-    more: &[(&str, &str)],
-) -> bool {
-    let validate = |configs: &[(&str, &str)]| {
-        claims.create(vec![requests::topic(name, 1, None, configs.iter().copied())], true)
-    };
-    matches!(validate(&[usual, more].concat()).await.as_slice(), [Err(Denied::Refused { .. })])
-        && matches!(validate(usual).await.as_slice(), [Ok(_)])
 }

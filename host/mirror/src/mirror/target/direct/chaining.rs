@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{Partition, Permit as _};
+use verbatim_client::cluster::{ClusterError, Partition, Permit as _, TopicSettings};
 
 use super::DirectTarget;
 use crate::configs::MIN_INSYNC;
@@ -23,8 +23,11 @@ use crate::requests::Denied;
 
 /// The time for which a leader's config counts as known. A tool that manages configs may reset it.
 const VALID: Duration = Duration::from_secs(1);
-/// The time after which a target that was unfit is probed again, and a config is lowered again.
+/// The time after which a target that was unfit, or has refused the config, is tried again.
 const RETRY: Duration = Duration::from_secs(60);
+
+const LOWERED: &str = "min.insync.replicas of the copy is 1 until its promotion, so that transactions are written in chains; \
+    the mirror itself requires the final number of replicas";
 
 type Answer = Arc<OnceCell<bool>>;
 
@@ -135,8 +138,27 @@ impl DirectTarget {
         let mut configuring = Configuring::copy(claims, &self.ignored, &state, real);
         match configuring.apply(vec![lowering::change()]).await?.first() {
             Some(unmet) => Err(Denied::Unsupported(unmet.to_string())),
-            None => Ok(WRITE_LEASE),
+            None => {
+                tracing::info!(topic = copy.topic, "{LOWERED}");
+                Ok(WRITE_LEASE)
+            }
         }
+    }
+
+    /// Records a new default of `min.insync.replicas` for a lowered copy with the configs `real`. Its writes must have it.
+    pub(super) async fn follow_default(&self, topic: &str, real: &TopicSettings) -> Result<(), ClusterError> {
+        let store = &self.claims.store;
+        let state = store.state(topic)?;
+        let mut configs = store.held_configs(&state.claim)?;
+        let default = real.all.get(MIN_INSYNC).and_then(|setting| setting.default.as_ref());
+        let Some((stored, default)) = configs.defaults.get_mut(MIN_INSYNC).zip(default) else {
+            return Ok(());
+        };
+        if stored == default || state.stage != Stage::Copy {
+            return Ok(());
+        }
+        stored.clone_from(default);
+        store.put(&state.claim, None, Some(&configs)).await
     }
 }
 

@@ -48,6 +48,7 @@ impl DirectTarget {
                 return Ok(());
             }
             let real = claims.real_configs(&topic.copy).await.map_err(of_target)?;
+            self.follow_default(&topic.copy, &real).await.map_err(of_target)?;
             let (configs, mut fillers) = self.stored(&state.claim).map_err(of_target)?;
             if fillers.contains(&Fillers::Cleaning) && self.housekeeping().await?.cleaner == Cleaner::Timed {
                 fillers.push(Fillers::Rolling);
@@ -110,6 +111,9 @@ impl DirectTarget {
     pub(super) async fn watch(&self, topics: &[&str]) -> Result<(), ClusterError> {
         let held: Vec<&str> = topics.iter().copied().filter(|topic| self.is_unchanged(topic)).collect();
         for (topic, real) in self.claims.cluster.settings(None, &held).await? {
+            if let Ok(real) = &real {
+                self.follow_default(&topic, real).await?;
+            }
             let mut watched = self.watched();
             if watched.overrides.get(&topic) != real.ok().map(|real| overrides(&real)).as_ref() {
                 watched.overrides.remove(&topic);
