@@ -16,7 +16,7 @@ use verbatim_gateway::{Assurances, Config, Gateway as Running};
 use verbatim_modules::Modules;
 
 use super::budgets::Budgets;
-use super::client::{ClientProperties, FurtherNames, GlobalOptions};
+use super::client::{FurtherNames, GlobalOptions};
 use super::control::operations;
 use super::control::server::{Control, Remote};
 use super::output::{Output, unless_blocked};
@@ -33,12 +33,6 @@ const OWN_THREADS: usize = 2;
 
 #[derive(Debug, Args)]
 pub(super) struct Gateway {
-    /// Bootstrap servers of the cluster that the gateway serves, which is the old one in a migration [default: the value of --bootstrap-server]
-    #[arg(long, value_name = "HOST:PORT,..")]
-    source: Option<String>,
-    /// File with the gateway's own client properties for that cluster [default: the value of --command-config]
-    #[arg(long, value_name = "FILE")]
-    source_command_config: Option<ClientProperties>,
     #[command(flatten)]
     options: GatewayOptions,
     /// Only check the options and their files, and that each cluster lets the gateway log in; open no port and create no topic. With --fail-over-from, only tell what is lost
@@ -66,10 +60,7 @@ pub(super) struct Gateway {
 impl Gateway {
     /// Returns the options that have the meaning of the global ones here.
     pub(super) fn further_names(&self) -> FurtherNames {
-        FurtherNames {
-            bootstrap_server: self.source.clone(),
-            command_config: self.source_command_config.clone(),
-        }
+        self.options.further_names()
     }
 
     pub(super) fn run(

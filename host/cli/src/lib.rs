@@ -179,9 +179,15 @@ fn execute(cli: Cli, is_server: bool) -> anyhow::Result<ExitCode> {
         return Ok(code);
     }
     let further = cli.command.further_names();
-    let address = further.bootstrap_server.or(cli.bootstrap_server).or(settings.bootstrap_server);
+    let in_file = match cli.command {
+        Command::Gateway(_) => settings.gateway.further_names(),
+        _ => FurtherNames::default(),
+    };
+    let address = further.bootstrap_server.or(cli.bootstrap_server);
+    let address = address.or(in_file.bootstrap_server).or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
-    let properties = further.command_config.or(cli.command_config).or(settings.command_config);
+    let properties = further.command_config.or(cli.command_config);
+    let properties = properties.or(in_file.command_config).or(settings.command_config);
     let client = Client::read(properties.as_ref(), "command-config")?;
     let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
     let target = GlobalOptions { client: &client, address: address.as_deref() };

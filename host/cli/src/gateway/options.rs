@@ -13,7 +13,7 @@ use verbatim_gateway::{Access, BrokerNames, Config, Logins};
 use verbatim_net::server::{self, Balancers, ListenerProperties};
 
 use super::super::Usage;
-use super::super::client::{Client, ClientProperties};
+use super::super::client::{Client, ClientProperties, FurtherNames};
 use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
@@ -29,6 +29,13 @@ const CONNECTIONS_MAX: usize = 10_000;
 #[derive(Args, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct GatewayOptions {
+    /// Bootstrap servers of the cluster that the gateway serves, which is the old one in a migration [default: the value of --bootstrap-server]
+    #[arg(long, env = "VERBATIM_GATEWAY_SOURCE", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
+    source: Option<String>,
+    /// File with the gateway's own client properties for that cluster [default: the value of --command-config]
+    #[arg(long, env = "VERBATIM_GATEWAY_SOURCE_COMMAND_CONFIG", value_name = "FILE")]
+    source_command_config: Option<ClientProperties>,
     /// Address for the clients' bootstrap.servers; each broker gets one of the ports after it [default: 127.0.0.1:9192]
     ///
     /// An address that other machines can reach needs a protocol, as in SASL_SSL://0.0.0.0:9192 or PLAINTEXT://0.0.0.0:9192. Port 0
@@ -97,9 +104,19 @@ pub(crate) struct GatewayOptions {
 }
 
 impl GatewayOptions {
+    /// Returns the options that have the meaning of the global ones here.
+    pub(crate) fn further_names(&self) -> FurtherNames {
+        FurtherNames {
+            bootstrap_server: self.source.clone(),
+            command_config: self.source_command_config.clone(),
+        }
+    }
+
     /// Combines flags with the table of the configuration file. Flags take precedence.
     pub(super) fn or(self, file: Self) -> Self {
         Self {
+            source: self.source.or(file.source),
+            source_command_config: self.source_command_config.or(file.source_command_config),
             listen: self.listen.or(file.listen),
             advertise: self.advertise.or(file.advertise),
             advertise_brokers: self.advertise_brokers.or(file.advertise_brokers),
