@@ -3,7 +3,7 @@
 use super::ledger;
 use super::runbooks::{fail_over, replacements, wait_for_status};
 use crate::gateway_faults::rules::{require_future_ids, require_ids};
-use crate::runbooks::page::{Page, shell};
+use crate::runbooks::page::{Page, run_shell, shell};
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -27,6 +27,7 @@ const ROLES: [(Family, &str); 3] = [
     (Family::FranzGo, "produce cooperative"),
 ];
 const PACE: Pace = Pace { partitions: 2, interval_ms: 500 };
+const KCAT_LOGIN: &str = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=limited -X sasl.password=secret";
 
 #[test]
 fn no_consumer_skips_a_record_after_the_loss_of_the_old_cluster() -> anyhow::Result<()> {
@@ -189,6 +190,43 @@ fn neither_a_restart_nor_an_outdated_copy_of_the_rules_hides_anything() -> anyho
     })
 }
 
+#[test]
+fn offsets_are_reused_on_demand_where_too_many_are_lost() -> anyhow::Result<()> {
+    let Some(site) = Site::start_timed(Timings::Short, 1, &[], &[])? else { return Ok(()) };
+    site.run(|site| {
+        let mut fleet = Fleet::start(site, PACE, &[(Family::FranzGo, "produce")])?;
+        let page = page(site)?;
+        drop(mirror(site, &fleet)?);
+        fleet.stop(&fleet.instances(|_| true))?;
+        write(site, 0, 10_000_001)?;
+        write(site, 1, 5)?;
+        site.clusters.old.kafka.kill(1)?;
+        page.section("2. Promote the copies")?.follow()?;
+        let client = bench::client(&site.clusters.new.kafka)?;
+        let end = |index| client.latest((INPUT, index)).map(|(end, _)| end);
+        let copied = [end(0)?, end(1)?];
+
+        let refused = fail_over(site, site.clusters.old.bootstrap(), "")?;
+        ensure!(
+            refused.status.code() == Some(1) && refused.stderr.contains("add --reuse-offsets"),
+            "{refused}"
+        );
+        fail_over(site, site.clusters.old.bootstrap(), "--reuse-offsets")?.success()?;
+        wait_for_status(site, "switches", &json!(1))?;
+        write(site, 0, 1)?;
+        ensure!(end(0)? == copied[0] + 1, "the new record has not got the first lost offset");
+        ensure!(end(1)? >= copied[1] + 5, "the few lost offsets of the other partition are not skipped");
+        Ok(())
+    })
+}
+
+/// Writes tiny records into a partition, through the gateways.
+fn write(site: &Site, partition: i32, records: u32) -> anyhow::Result<()> {
+    let batching = "-z lz4 -X batch.num.messages=50000 -X linger.ms=100";
+    let kcat = format!("kcat -P -b {} -t {INPUT} -p {partition} {batching} {KCAT_LOGIN}", site.bootstrap);
+    run_shell(&format!("yes | head -n {records} | {kcat}"))?.success().map(drop)
+}
+
 fn page(site: &Site) -> anyhow::Result<Page> {
     Page::read("runbooks/lost-cluster", &replacements(site)?)
 }
@@ -203,8 +241,7 @@ impl Reader {
     fn start(site: &Site) -> anyhow::Result<Self> {
         let output = site.clusters.folder().join("reader.txt");
         let mut kcat = shell(&format!(
-            "exec kcat -C -u -q -E -b {} -t {INPUT} -o beginning -X auto.offset.reset=latest -X security.protocol=SASL_PLAINTEXT \
-             -X sasl.mechanism=PLAIN -X sasl.username=limited -X sasl.password=secret -f '%k|%o\\n'",
+            "exec kcat -C -u -q -E -b {} -t {INPUT} -o beginning -X auto.offset.reset=latest {KCAT_LOGIN} -f '%k|%o\\n'",
             site.bootstrap
         ))?;
         Ok(Self {
