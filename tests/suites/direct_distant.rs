@@ -62,7 +62,8 @@ impl Scene {
     fn the_plan_warns_while_the_source_grows_too_fast(&self) -> anyhow::Result<()> {
         let client = bench::client(&self.source)?;
         let python = tools::python("history.py")?.context("no Python")?;
-        bench::create_topic(&client, "growing", 1)?;
+        // This rules out chains, with which the copy would keep up.
+        client.create_topic("growing", 1, &[("message.timestamp.type", "LogAppendTime")])?;
         let script = python.script().context("no script")?;
         // Several producers outrun the copy even on a slow machine. The lines of the script serve as values.
         let producers = (0..3).map(|_| {
@@ -75,7 +76,9 @@ impl Scene {
             Running::start(producer)
         });
         let producers = producers.collect::<anyhow::Result<Vec<_>>>()?;
-        watch_for("transactions", PATIENCE, || Ok((client.stable(("growing", 0))? > 400).then_some(())))?;
+        watch_for("transactions", PATIENCE, || {
+            Ok(client.stable(("growing", 0)).ok().filter(|end| *end > 400))
+        })?;
         let plan = || Migrating::start(self.command("migrate --direct --topics growing --dry-run")?)?.end(0);
         plan()?.says(&[
             r#""falls_behind":true"#,

@@ -4,12 +4,11 @@ use super::{PATIENCE, Scene};
 use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
 use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_tests::client::Client;
+use verbatim_tests::bench::{self, Topic};
 use verbatim_tests::exact::batch;
-use verbatim_tests::host::Home;
+use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::target::{OWN, Target, User, at_leader};
-use verbatim_tests::script::Script;
-use verbatim_tests::{bench, run, wait_for};
+use verbatim_tests::{run, wait_for};
 
 const TOPIC: &str = "lowered";
 const MIN_INSYNC: &str = "min.insync.replicas";
@@ -19,22 +18,14 @@ const BROKER: i8 = 4;
 pub(super) fn a_kept_copy_gets_its_config(scene: &Scene) -> anyhow::Result<()> {
     let target = &scene.target;
     let addresses = target.kafka.addresses();
-    let home = Home::new()?;
-    let host = home.start()?;
-    let client = Client::connect(host.address())?;
-    let mut script = Script::create(&client, (TOPIC, 1), 0, &[])?.pop().context("no partition")?;
-    let mirror = scene.start(User::Admin, &host.bootstrap(), TOPIC)?;
+    let source = Kafka::start()?.context("Kafka is missing")?;
+    let topic = Topic { name: TOPIC, partitions: 1, records: 200, transaction: 1, ..Topic::UNCOMPRESSED };
+    topic.fill(&source)?;
+    let mirror = scene.start(User::Admin, &source.bootstrap(), TOPIC)?;
+    mirror.until_end((TOPIC, 0), 400)?;
     let has =
         |value: &str| Ok((target.run(&format!("setting {TOPIC} {MIN_INSYNC}"))? == value).then_some(()));
-    wait_for("a lowered config", PATIENCE, || {
-        for _ in 0..10 {
-            script.add(1, 1, Some(1))?;
-            script.end(1, true)?;
-        }
-        script.send(&client)?;
-        mirror.until_end((TOPIC, 0), script.range().1)?;
-        has("1")
-    })?;
+    wait_for("a lowered config", PATIENCE, || has("1"))?;
 
     set_default(target, "3")?;
     let followed = wait_for("the new default in the state of the copy", PATIENCE, || {
@@ -49,7 +40,7 @@ pub(super) fn a_kept_copy_gets_its_config(scene: &Scene) -> anyhow::Result<()> {
         ensure!(response.error_code == 0, "{response:?}");
         Ok(())
     })?;
-    let abort = format!("migrate --direct --source {} --topics {TOPIC} --abort --yes", host.bootstrap());
+    let abort = format!("migrate --direct --source {} --topics {TOPIC} --abort --yes", source.bootstrap());
     let output = run::run_within(&mut target.verbatim(User::Admin, &abort)?, b"", PATIENCE)?;
     ensure!(output.stderr.contains("another client has written"), "{output}");
     wait_for("the final config", PATIENCE, || has("2"))
