@@ -278,7 +278,7 @@ pub(super) fn cut(text: &str, columns: usize) -> String {
     for char in text.chars() {
         let Some(rest) = left.checked_sub(width(char.encode_utf8(&mut [0; 4]))) else { break };
         left = rest;
-        beginning = beginning + char.encode_utf8(&mut [0; 4]);
+        beginning.push(char);
     }
     if columns > 0 { beginning + "\u{2026}" } else { beginning }
 }

@@ -147,7 +147,7 @@ pub(crate) fn share_limits(parts: &mut BTreeMap<BrokerId, FetchRequest>) {
         (part.session_id, part.session_epoch) = NO_SESSION;
         part.forgotten_topics_data.clear();
         if count > 1 {
-            part.max_bytes = part.max_bytes / count;
+            part.max_bytes /= count;
             part.max_wait_ms = part.max_wait_ms.min(SHARED_WAIT_MS);
         }
     }

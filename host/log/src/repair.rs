@@ -303,8 +303,8 @@ fn copy_range(
         let part = part.get(..filled).unwrap_or_default();
         write_all(to, &mut [IoSlice::new(part)], place).map_err(LogError::io("write", to_path))?;
         let filled = u64::try_from(filled).unwrap_or(0);
-        at = at + filled;
-        place = place + filled;
+        at += filled;
+        place += filled;
     }
     Ok(place)
 }

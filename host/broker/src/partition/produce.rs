@@ -304,7 +304,7 @@ fn too_many_ranges(plan: &Plan) -> Option<Refusal> {
         let Some(header) = Header::read(&placed.head) else { return false };
         if header.last_offset().unwrap_or(i64::MAX).saturating_sub(base) > i64::from(i32::MAX) {
             base = header.base_offset;
-            ranges = ranges + 1;
+            ranges += 1;
         }
         ranges > RANGES_MAX
     })?;

@@ -139,7 +139,7 @@ async fn retention_skips_exact_topics_until_their_promotion() {
     let mut epoch = -1;
     for _ in 0..6 {
         host.write("copy", &batch(end, 4, &values()), &order((end, epoch), (end + 3, 4))).await;
-        end = end + 3;
+        end += 3;
         epoch = 4;
     }
     wait_for_two_checks(&host, "other").await;

@@ -132,7 +132,7 @@ impl Session {
     }
 
     pub(super) fn begin_round(&mut self) {
-        self.round = self.round + 1;
+        self.round += 1;
         self.is_synced = false;
     }
 

@@ -142,7 +142,7 @@ impl Judged {
                     self.enlarged.0.insert(partition, Growth { modules, received_len, len: batch.len() });
                 }
                 data.records = Some(batch);
-                self.changed = self.changed + 1;
+                self.changed += 1;
             }
             Err(Refusal { awaited: Some(awaited), .. }) => self.awaited = Some(awaited),
             Err(mut refusal) => {

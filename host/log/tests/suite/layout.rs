@@ -101,7 +101,7 @@ impl Layout {
         let last = self.segments.last_mut().unwrap();
         last.created = None;
         if last.largest > last.last_time {
-            last.times = last.times + 1;
+            last.times += 1;
             last.last_time = last.largest;
         }
         self.advance_start(start, end);

@@ -90,7 +90,7 @@ pub(super) async fn compare<L: Logs>(logs: &L, scope: &Scope, times: &[i64]) -> 
         tokio::time::sleep(PAUSE).await;
         let again = ask(logs, scope, times).await;
         let is_same = (&again.differences, &again.doubts) == (&found.differences, &found.doubts);
-        rounds = rounds + 1;
+        rounds += 1;
         confirmed = if is_same { confirmed + 1 } else { 1 };
         found = again;
     }

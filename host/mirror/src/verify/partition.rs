@@ -68,7 +68,7 @@ pub(super) async fn compare<L: Logs>(shared: &Shared, logs: &L, mut job: Job) ->
             Ok((now, Some(_))) if attempts < ATTEMPTS_MAX => {
                 job.stood = now;
                 job.saved = None;
-                attempts = attempts + 1;
+                attempts += 1;
                 continue;
             }
             Ok((_, Some(why))) => format!("{why} each time it was compared"),

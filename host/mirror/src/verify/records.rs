@@ -91,7 +91,7 @@ impl Inflated {
             .and_then(Result::ok)
             .is_some_and(|record| Placed::new(header, record).offset < end)
         {
-            record_count = record_count + 1;
+            record_count += 1;
             length = self.plain.len().saturating_sub(records.rest().len());
         }
         header.record_count = header.record_count.saturating_sub(record_count);

@@ -194,7 +194,7 @@ impl Group {
 
     fn rebalance(&mut self) {
         if self.members.iter().all(|member| member.is_joining) {
-            self.generation = self.generation + 1;
+            self.generation += 1;
             self.state = State::Completing;
             // The members of the simulation never differ in their order of the assignors that all have.
             let preferred = self

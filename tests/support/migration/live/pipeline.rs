@@ -116,7 +116,7 @@ impl Pipeline {
             match line.split_once(' ') {
                 Some(("read", record)) => self.read.push(record.to_owned()),
                 Some(("sent", ms)) => {
-                    self.sent = self.sent + 1;
+                    self.sent += 1;
                     self.longest_ms = self.longest_ms.max(ms.parse()?);
                 }
                 Some(("ended", _)) => self.has_ended = true,

@@ -61,7 +61,7 @@ impl Search {
         if is_next && self.found().is_none() {
             self.original = Some(*stored).filter(|stored| range(stored) == range(&self.batch));
             self.expected = distance(1, stored.base_sequence);
-            self.seen = self.seen + 1;
+            self.seen += 1;
         }
     }
 }

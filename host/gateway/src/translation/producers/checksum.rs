@@ -24,7 +24,7 @@ fn shifted(mut crc: u32, mut bytes: usize) -> u32 {
             crc = product(crc, power);
         }
         power = product(power, power);
-        bytes = bytes >> 1;
+        bytes >>= 1;
     }
     crc
 }

@@ -65,7 +65,7 @@ impl Content {
         if is_whole {
             self.records.clear();
             self.revision = 0;
-            self.changes = self.changes + 1;
+            self.changes += 1;
         }
         for (key, (offset, value)) in changes.0 {
             self.changes += u64::from(!key.starts_with(PREFIX));
