@@ -20,9 +20,10 @@ pub(super) fn a_quota_is_named(site: &Plain) -> anyhow::Result<()> {
     let source = bench::client(site.active())?;
     bench::create_topic(&source, "loads", 1)?;
     source.call(&quota("bulk", RATE, 1e4))?;
+    let command = Migrating::start_until(site.command(&format!("{WAVE} --yes --hold-ms 4000"))?, "hold")?;
+    // Not earlier: a gateway closes a connection that has no first request within ten seconds.
     let mut wire = Wire::connect(site.gateway.broker(1)?)?;
     wire.client_id = "bulk";
-    let command = Migrating::start_until(site.command(&format!("{WAVE} --yes --hold-ms 4000"))?, "hold")?;
     // The first write causes a throttle time of 20 seconds, for which the broker does not read the second.
     let large = wire.send(9, &produce("loads", &[&"x".repeat(300_000)])?)?;
     let waiting = wire.send(9, &produce("loads", &["waits"])?)?;
