@@ -39,6 +39,7 @@ const _: fn() = || {
     fn unwinds_shared<T: UnwindSafe + RefUnwindSafe>() {}
     shared::<(engine::Instance<Memory>, engine::Follower<Memory>)>();
     unwinds::<Connection>();
+    unwinds_shared::<(engine::Instance<Memory>, engine::Shadow, verbatim::wire::client::ClientProperties)>();
     unwinds_shared::<(Config, ClientConfig, ClusterConfig, MirrorConfig, Options, Server)>();
 };
 

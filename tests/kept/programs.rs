@@ -83,3 +83,8 @@ mod release_4e9217dd {}
 mod release_0_6_0 {
     program!(in_memory, "0.6.0/programs/host/engine/examples", "in_memory.rs");
 }
+
+#[doc = include_str!("0.7.0/programs/documentation.md")]
+mod release_0_7_0 {
+    program!(in_memory, "0.7.0/programs/host/engine/examples", "in_memory.rs");
+}

@@ -17,9 +17,10 @@ use verbatim_tests::migration::Migrating;
 use verbatim_tests::proxy::balancer::Balancer;
 use verbatim_tests::{BesideLog as _, announce, programs, run, tools, workspace};
 
-/// The first release with gateways, which cannot take part in today's switch, and the last one.
+/// The first release with gateways, which cannot take part in today's switch, and the later ones.
 const FIRST: &str = "verbatim-b0127c61";
-const LAST: &str = "verbatim-4e9217dd";
+const RELEASE_0_5_0: &str = "verbatim-4e9217dd";
+const RELEASE_0_6_0: &str = "verbatim-7eb439ad";
 const TOPIC: &str = "orders";
 /// The topics that get a rule at the new and at the old gateway of a mixture.
 const LATER: [&str; 2] = ["first", "second"];
@@ -45,8 +46,14 @@ fn gateways_are_replaced_after_a_switch() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "long: needs a build of that release"]
-fn gateways_of_the_last_release_are_replaced() -> anyhow::Result<()> {
-    replace(LAST, false).and_then(|()| replace(LAST, true))
+fn gateways_of_0_5_0_are_replaced() -> anyhow::Result<()> {
+    replace(RELEASE_0_5_0, false).and_then(|()| replace(RELEASE_0_5_0, true))
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn gateways_of_0_6_0_are_replaced() -> anyhow::Result<()> {
+    replace(RELEASE_0_6_0, false).and_then(|()| replace(RELEASE_0_6_0, true))
 }
 
 #[test]

@@ -24,7 +24,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
-const RELEASES: [&str; 6] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61", "4e9217dd", "0.6.0"];
+const RELEASES: [&str; 7] = ["f03f8f7", "b022b56", "329cb8dd", "b0127c61", "4e9217dd", "0.6.0", "0.7.0"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.

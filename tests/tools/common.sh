@@ -141,3 +141,7 @@ timed_tests() {
     # shellcheck disable=SC2086
     ${CARGO:-cargo} test --locked --workspace --no-fail-fast --config "target.'cfg(unix)'.runner='$permit_timing'" "$@" $timing
 }
+
+# The tests of the main jobs with Apache Kafka: an exact copy, a direct copy, a rule, a live switch, and a wave. They need only Kafka and kcat.
+# shellcheck disable=SC2034
+main_jobs="mirror_exact::every_kind:: direct_modules:: rules::future::gateways:: live::getting_started:: waves::repeated::"

@@ -6,7 +6,7 @@
 
 if [ $# = 0 ]; then
     status=0
-    for release in b022b56 329cb8dd b0127c61 4e9217dd; do
+    for release in b022b56 329cb8dd b0127c61 4e9217dd 7eb439ad; do
         sh "$0" "$release" || status=$?
     done
     exit "$status"
@@ -54,6 +54,7 @@ verbatim verbatim_modules
 verbatim_wire verbatim_client verbatim_net verbatim_protocol
 verbatim_broker verbatim_monitor verbatim_net verbatim_protocol verbatim_topics
 verbatim_client verbatim_protocol
+verbatim_harness verbatim_engine
 EOF
 }
 

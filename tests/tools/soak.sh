@@ -3,7 +3,7 @@
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
-all="api crates simulation migrate direct mirror sources cluster modules gateway live packages host"
+all="api crates simulation migrate direct mirror sources cluster modules gateway live packages release host"
 manual='(^|::)manual_'
 cd "$workspace" || exit
 export VERBATIM_SOAK=1
@@ -26,8 +26,8 @@ suites() {
 install() {
     case $1 in
     migrate | host) sh "$here/chromium.sh" ;;
-    gateway) sh "$here/release.sh" b0127c61 && sh "$here/release.sh" 4e9217dd && sh "$here/chromium.sh" ;;
-    live) sh "$here/matrix.sh" old && sh "$here/release.sh" 4e9217dd && sh "$here/flink.sh" && sh "$here/spark.sh" && sh "$here/chromium.sh" ;;
+    gateway) sh "$here/release.sh" b0127c61 && sh "$here/release.sh" 4e9217dd && sh "$here/release.sh" 7eb439ad && sh "$here/chromium.sh" ;;
+    live) sh "$here/matrix.sh" old && sh "$here/release.sh" 4e9217dd && sh "$here/release.sh" 7eb439ad && sh "$here/flink.sh" && sh "$here/spark.sh" && sh "$here/chromium.sh" ;;
     sources) sh "$here/zookeeper.sh" 3.6.2 2.4.1 2.1.1 ;;
     cluster) sh "$here/kafka-version.sh" 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 ;;
     esac
@@ -61,6 +61,14 @@ run() {
     case $1 in
     # Only a gateway alone shows that it compiles without the broker.
     api) sh "$here/semver.sh" && ${CARGO:-cargo} check --locked --profile quick --package verbatim-gateway ;;
+    # The program that users get is optimized as a whole, and has neither the hooks nor the mutants of the tests.
+    release)
+        ${CARGO:-cargo} build --locked --release --package verbatim || return
+        export VERBATIM_BIN="${CARGO_TARGET_DIR:-$workspace/target}/release/verbatim"
+        unset VERBATIM_SOAK
+        # shellcheck disable=SC2086
+        tests --test suites -- --test-threads 2 $main_jobs
+        ;;
     simulation)
         # shellcheck disable=SC2046
         tests $(optimized admin metadata mirror switch gateway migration-simulation) --test simulation -- \

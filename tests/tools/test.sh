@@ -6,8 +6,7 @@
 . "$(dirname "$0")/common.sh"
 cd "$workspace" || exit
 
-# The main jobs with Apache Kafka: an exact copy, a direct copy, a rule, a live switch, and a wave. They need only Kafka and kcat.
-main="mirror_exact::every_kind:: direct_modules:: rules::future::gateways:: live::getting_started:: waves::repeated:: tidy::"
+main="$main_jobs tidy::"
 # These switch gateways within the default hold, so they must not wait for a processor.
 switching="live:: waves:: ending::brokers:: ending::running:: gateway_differential:: gateway_state:: kept::gateways:: runbooks::the_demo"
 

@@ -17,9 +17,10 @@ pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_log::{Io, LogError};
@@ -32,7 +33,6 @@ pub(crate) use self::topic::{PartitionId, State, Topic};
 use self::values::{ConfigChange, Values};
 use crate::acls::Acls;
 use crate::errors::ApiError;
-use crate::lock;
 use crate::quotas::rates::Rates;
 use crate::users::Users;
 
@@ -210,13 +210,13 @@ impl Catalogue {
         &self,
         change: impl FnOnce(&mut Snapshot) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let _guard = lock(&self.write);
+        let _guard = self.write.lock();
         self.change(change)
     }
 
     /// Applies the ACLs, users and quotas of a cluster. They are not stored, so a failed disk cannot keep revoked rights in force.
     pub(crate) fn adopt(&self, acls: Acls, users: Users, quotas: Rates) {
-        let _guard = lock(&self.write);
+        let _guard = self.write.lock();
         let acls = Arc::new(acls);
         let users = Arc::new(users);
         self.current.store(Arc::new(Snapshot {
@@ -230,7 +230,7 @@ impl Catalogue {
     /// Changes [`Snapshot::reduced`]. If the disk refuses this, the change is kept in memory, because ordinary topics must not depend
     /// on the disk of a host.
     pub(crate) fn update_reduced(&self, change: impl FnOnce(&mut BTreeMap<PartitionId, usize>)) {
-        let _guard = lock(&self.write);
+        let _guard = self.write.lock();
         let mut draft = Snapshot::clone(&self.current.load());
         change(&mut draft.reduced);
         if draft.reduced == self.current.load().reduced {
@@ -265,7 +265,7 @@ impl Catalogue {
     /// # Errors
     /// Fails if the file cannot be written or all four billion ids have been assigned.
     pub(crate) fn producer_id(&self) -> Result<i64, ApiError> {
-        let mut block = lock(&self.write);
+        let mut block = self.write.lock();
         if block.is_empty() {
             *block = self.change(|draft| {
                 let first = draft.producer_next;

@@ -58,8 +58,3 @@ pub use verbatim_topics::{
     module_keys::check_limits as check_module_limits,
     patterns,
 };
-
-/// Locks a mutex, even if a thread has panicked while it held it.
-fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

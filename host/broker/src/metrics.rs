@@ -17,8 +17,9 @@ mod health;
 mod status;
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 pub use verbatim_monitor::{
     Endpoint, Family, Kind, Listed, MetricsSource, MetricsWriter, Problem, Section, Series, quoted,
 };
@@ -30,7 +31,6 @@ pub use self::families::FAMILIES;
 #[doc(hidden)]
 pub use self::{MetricsSource as More, MetricsWriter as Out, process::write as write_process};
 use crate::host::Host;
-use crate::lock;
 
 /// A host with the additional metrics of other components.
 pub(crate) struct Monitor {
@@ -45,11 +45,11 @@ impl Monitor {
 
     /// Adds metrics of another component.
     pub(crate) fn add(&self, more: Arc<dyn MetricsSource>) {
-        lock(&self.more).push(more);
+        self.more.lock().push(more);
     }
 
     fn more(&self) -> Vec<Arc<dyn MetricsSource>> {
-        lock(&self.more).clone()
+        self.more.lock().clone()
     }
 }
 

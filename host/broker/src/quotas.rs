@@ -11,10 +11,10 @@ mod window;
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::sync::Mutex;
 use std::time::Instant;
 
-use crate::lock;
+use parking_lot::Mutex;
+
 use crate::quotas::rates::{Direction, Identity, Rates};
 use crate::quotas::window::Window;
 
@@ -75,7 +75,7 @@ impl Meters {
         measure: impl FnOnce(&mut Window, u64) -> T,
     ) -> T {
         let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let mut windows = lock(&self.windows);
+        let mut windows = self.windows.lock();
         let key = self.hasher.hash_one((direction, client));
         make_room(&mut windows, key);
         measure(windows.entry(key).or_default(), now_ms)
@@ -119,7 +119,7 @@ mod tests {
         let meters = Meters::new();
         assert_eq!(meters.wrote(&Rates::default(), client("a"), u64::MAX), 0);
         assert_eq!(meters.reads(&Rates::default(), client("a"), 1), Verdict { given: true, wait_ms: 0 });
-        assert!(meters.windows.lock().is_ok_and(|windows| windows.is_empty()));
+        assert!(meters.windows.lock().is_empty());
     }
 
     #[test]
@@ -158,6 +158,6 @@ mod tests {
         for number in 0..2 * METERS_MAX {
             meters.wrote(&rates, client(&number.to_string()), 1_000);
         }
-        assert!(meters.windows.lock().is_ok_and(|windows| windows.len() == METERS_MAX));
+        assert_eq!(meters.windows.lock().len(), METERS_MAX);
     }
 }

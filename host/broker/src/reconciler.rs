@@ -15,9 +15,10 @@ mod schedule;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -29,7 +30,6 @@ use self::schedule::{Batch, Schedule};
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
 use crate::errors::{ApiError, Failures};
-use crate::lock;
 use crate::partition::Partitions;
 use crate::topics::Topics;
 
@@ -67,7 +67,7 @@ impl Reconciler {
     }
 
     fn ends(&self) -> MutexGuard<'_, Ends> {
-        lock(&self.ends)
+        self.ends.lock()
     }
 
     /// Works until the task is cancelled.

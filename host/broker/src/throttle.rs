@@ -7,13 +7,13 @@
 //!
 //! [`Reply::muted`]: verbatim_net::server::Reply::muted
 
-use crate::lock;
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// The first throttle time.
 const FIRST_MS: u32 = verbatim_engine::FIRST_THROTTLE_MS;
@@ -46,7 +46,7 @@ impl Throttle {
     /// Returns the throttle time in milliseconds after a request. `failed` is true if the module failed on
     /// it.
     pub(crate) fn after(&self, client: Client<'_>, failed: bool) -> i32 {
-        let mut waits = lock(&self.waits);
+        let mut waits = self.waits.lock();
         if !failed {
             if !waits.is_empty() {
                 waits.remove(&self.hasher.hash_one(client));
@@ -85,7 +85,7 @@ mod tests {
         let throttle = Throttle::new(1_000);
         let stored = (0..3 * CLIENTS_MAX).map(|index| {
             throttle.after((IpAddr::from([127, 0, 0, 1]), &index.to_string()), true);
-            throttle.waits.lock().map_or(usize::MAX, |waits| waits.len())
+            throttle.waits.lock().len()
         });
         assert_eq!(stored.max(), Some(CLIENTS_MAX));
     }

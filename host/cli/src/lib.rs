@@ -168,7 +168,8 @@ fn execute(cli: Cli, is_server: bool) -> anyhow::Result<ExitCode> {
     // The logs of hosts that a command runs for itself are of little interest to its user.
     let level = match cli.command {
         Command::Demo(_) => "error",
-        Command::Migrate(_) => progress::WITH_WARNINGS,
+        Command::Migrate(_) if terminal::shows_messages() => progress::WITH_WARNINGS,
+        Command::Migrate(_) => progress::WITH_STEPS,
         _ => "info",
     };
     let _logging = logging::start(log_format, level, is_server)?;

@@ -16,13 +16,25 @@ use crate::terminal::LogFormat;
 /// The environment variable that selects the logs to write, such as `info` or `verbatim_broker=debug`.
 const FILTER: &str = "VERBATIM_LOG";
 
-/// The components of earlier releases, each with a place that its code has today.
-const MOVED: [(&str, &str); 5] = [
+/// The components of earlier releases, each with a later place of its code. Some have moved twice, in this order.
+const MOVED: &[(&str, &str)] = &[
     ("verbatim::cli", "verbatim_cli"),
     ("verbatim::modules", "verbatim_modules"),
     ("verbatim_broker::metrics", "verbatim_monitor"),
     ("verbatim_wire", "verbatim_net"),
     ("verbatim_wire::exact_producer", "verbatim_client::exact_producer"),
+    ("verbatim_modules::events", "verbatim_modules::monitor::events"),
+    ("verbatim_modules::remote", "verbatim_modules::produce::other_cluster"),
+    ("verbatim_modules::service", "verbatim_modules::deployments::in_service"),
+    ("verbatim_modules::store", "verbatim_modules::deployments::store"),
+    ("verbatim_modules::swap", "verbatim_modules::deployments::swap"),
+    ("verbatim_gateway::connection::entrance", "verbatim_gateway::brokers::entrance"),
+    ("verbatim_gateway::passwords", "verbatim_gateway::logins::passwords"),
+    ("verbatim_gateway::problems", "verbatim_gateway::reports::problems"),
+    ("verbatim_gateway::secrets", "verbatim_gateway::logins::reloading"),
+    ("verbatim_gateway::standstills", "verbatim_gateway::reports::standstills"),
+    ("verbatim_gateway::warnings", "verbatim_gateway::start_warnings"),
+    ("verbatim_switch::records::standby", "verbatim_switch::cluster::stored::standby"),
 ];
 
 /// Adds the present places of the components that a filter names.
@@ -33,10 +45,18 @@ fn with_moved(directives: &str) -> String {
         let rest = target.strip_prefix(former).or(is_above.then_some(""))?;
         Some(format!("{present}{rest}{level}"))
     };
-    let added =
-        directives.split(',').flat_map(|one| MOVED.into_iter().filter_map(move |pair| moved(one, pair)));
+    let mut added = Vec::new();
+    for directive in directives.split(',') {
+        let mut places = vec![directive.to_owned()];
+        for pair in MOVED {
+            let later = Vec::from_iter(places.iter().filter_map(|place| moved(place, *pair)));
+            places.extend(later);
+        }
+        added.extend(places.into_iter().skip(1));
+    }
     // The later of two directives for the same target applies.
-    added.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
+    added.push(directives.to_owned());
+    added.join(",")
 }
 
 /// Writes the remaining lines when it is dropped.
@@ -80,7 +100,7 @@ mod tests {
         assert_eq!(with_moved("warn,verbatim=debug"), "warn,verbatim=debug");
         assert_eq!(
             with_moved("verbatim::modules::swap=off"),
-            "verbatim_modules::swap=off,verbatim::modules::swap=off"
+            "verbatim_modules::swap=off,verbatim_modules::deployments::swap=off,verbatim::modules::swap=off"
         );
         assert_eq!(with_moved("verbatim_wire"), "verbatim_net,verbatim_client::exact_producer,verbatim_wire");
     }

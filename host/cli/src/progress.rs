@@ -9,8 +9,11 @@ use verbatim_mirror::progress::{Count, Progress};
 use super::terminal::{self, Drawing};
 use super::text;
 
-/// The log filter of a command that logs only warnings otherwise.
+/// The log filter of a migration at a terminal, which shows its steps in place.
 pub(super) const WITH_WARNINGS: &str = concat!("warn,", module_path!(), "=info");
+/// The same elsewhere, where only the log tells afterwards what has happened.
+pub(super) const WITH_STEPS: &str =
+    concat!("warn,verbatim_admin::migration=info,verbatim_switch=info,", module_path!(), "=info");
 
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 use std::fs;
 use std::io::{self, IsTerminal as _, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use console::Term;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use tokio::signal::unix::SignalKind;
 
@@ -247,7 +247,7 @@ impl Drawn {
 }
 
 fn drawn() -> MutexGuard<'static, Option<Drawn>> {
-    DRAWN.lock().unwrap_or_else(PoisonError::into_inner)
+    DRAWN.lock()
 }
 
 /// Returns the output that replaces the lines above the cursor. It is written at once to avoid flickering. On a

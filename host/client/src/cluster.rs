@@ -32,10 +32,11 @@ pub(crate) mod types;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 pub use probe::{BrokerProber, ProbeResult};
 use verbatim_net::client::{ClientConfig, Connection};
 use verbatim_protocol::ErrorCode;
@@ -43,9 +44,9 @@ use verbatim_protocol::tag::EpochEntry;
 pub use verbatim_protocol::topic_id::format as id_text;
 use verbatim_protocol::viewpoint::Viewpoint;
 
+use crate::BoxFuture;
 use crate::exact_producer::EpochEnd;
 use crate::fetch::Formats;
-use crate::{BoxFuture, lock};
 pub use acls::{Acl, Outcome};
 pub use cache::LEFT_OUT;
 use cache::MetadataCache;
@@ -453,6 +454,6 @@ impl Cluster {
     }
 
     fn known(&self) -> MutexGuard<'_, MetadataCache> {
-        lock(&self.inner.known)
+        self.inner.known.lock()
     }
 }

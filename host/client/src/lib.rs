@@ -54,8 +54,3 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/embed/reader.md")]
 struct ReaderDocument;
-
-/// Locks a mutex, even if a thread has panicked while it held it.
-fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -52,6 +52,7 @@ pub use {census::wanted_topics, retained::Retained};
 #[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 mod tests;
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -184,3 +185,11 @@ impl Drop for Loan {
         self.shared.give_back(&self.partition);
     }
 }
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl UnwindSafe for Membership {}
+impl RefUnwindSafe for Membership {}
+impl UnwindSafe for Interest {}
+impl RefUnwindSafe for Interest {}
+impl UnwindSafe for Lease {}
+impl RefUnwindSafe for Lease {}

@@ -6,9 +6,11 @@ mod storage;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::DerefMut;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use verbatim_batch::Codec;
 use verbatim_contract::{
     Comparison, CutPreview, EpochEntry, Policy, ProducerState, Replica, Request, Unreadable,
@@ -91,8 +93,8 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the storage, to serve fetches. Serve only the offsets from the start to the end of [`Self::state`].
-    pub fn storage(&self) -> MutexGuard<'_, S> {
-        self.storage.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn storage(&self) -> impl DerefMut<Target = S> {
+        self.storage.lock()
     }
 
     /// Returns the settings.

@@ -3,30 +3,36 @@
 //! With [`BrokerNames`], all brokers have the bootstrap port.
 
 mod aliased;
+pub(crate) mod entrance;
+pub(crate) mod following;
+pub(crate) mod ids;
+mod names;
 mod slots;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use verbatim_client::cluster::Broker;
 use verbatim_net::server::Listener;
 
-pub(crate) use self::slots::Slots;
-use crate::broker_ids;
-use crate::broker_names::BrokerNames;
-use crate::config::Role;
+pub use self::names::BrokerNames;
+use crate::clusters::Role;
+use crate::clusters::table::Slots;
+use crate::reports::LogLimiter;
 
 /// The time after which the slot of a broker that has gone is free for another one.
 const KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// The time in which clients that follow the metadata learn that a broker has left.
 const NOTICED_WITHIN: Duration = Duration::from_secs(3);
+/// The minimum time between two lines in the log about one server name.
+const NAME_INTERVAL: Duration = Duration::from_secs(60);
 const BACKLOG: u32 = 1_024;
 
 /// Takes the socket of each port. A simulation has none.
@@ -54,6 +60,7 @@ pub(crate) struct Brokers {
     /// True if the operating system chooses the ports.
     has_any_ports: bool,
     sockets: Sockets,
+    unknown_names: LogLimiter<Option<String>>,
     state: Mutex<State>,
 }
 
@@ -104,7 +111,17 @@ impl Brokers {
             listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
         let shift = i32::from(port) - i32::from(given.port());
         let has_any_ports = given.port() == 0;
-        Ok(Self { bootstrap, host, names, shift, has_any_ports, sockets, state: Mutex::default() })
+        let unknown_names = LogLimiter::new(NAME_INTERVAL);
+        Ok(Self {
+            bootstrap,
+            host,
+            names,
+            shift,
+            has_any_ports,
+            sockets,
+            unknown_names,
+            state: Mutex::default(),
+        })
     }
 
     /// Takes over the running brokers of a cluster.
@@ -277,21 +294,21 @@ impl Brokers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
 impl State {
     /// Returns the broker that clients of a cluster know by this id.
     fn shown(&self, role: Role, id: i32) -> Option<&Node> {
-        self.nodes.get(&(role, id)).or_else(|| self.nodes.get(&(self.aliased?, broker_ids::real(id)?)))
+        self.nodes.get(&(role, id)).or_else(|| self.nodes.get(&(self.aliased?, ids::real(id)?)))
     }
 
     /// Returns the id that the broker of a port or a name has in a cluster. An alias still leads to it after the last wave.
     fn id_in(&self, role: Role, entrance: Entrance) -> Option<i32> {
         let id = self.id_of(entrance)?;
         let has = |id: &i32| self.nodes.contains_key(&(role, *id));
-        Some(broker_ids::real(id).filter(|real| !has(&id) && has(real)).unwrap_or(id))
+        Some(ids::real(id).filter(|real| !has(&id) && has(real)).unwrap_or(id))
     }
 
     fn id_of(&self, entrance: Entrance) -> Option<i32> {

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use verbatim_client::cluster::ClusterConfig;
-use verbatim_net::server::Listener;
-use verbatim_net::server::{self, Balancers, Protection};
+use verbatim_net::server::{self, Balancers, Listener, Protection};
 
-use crate::broker_names::BrokerNames;
+use crate::brokers::BrokerNames;
 use crate::logins::Logins;
 
 /// How a gateway and its clients reach a cluster.
@@ -33,11 +32,4 @@ pub struct Config {
     pub limits: server::Config,
     /// The address of the metrics and the status page.
     pub metrics: Option<(SocketAddr, Protection)>,
-}
-
-/// The option that names a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
-    Bootstrap,
-    Target,
 }

@@ -1,9 +1,10 @@
 //! Serves a client: one half forwards its requests to a broker, and the other half passes on the responses.
 
 mod editing;
-mod entrance;
 mod forwarding;
-mod hidden;
+pub(crate) mod hidden_addresses;
+pub(crate) mod parts;
+pub(crate) mod protected_topics;
 mod responding;
 mod session;
 
@@ -16,7 +17,8 @@ use verbatim_net::server::relay::{Closed, Refused, Relay, Requests, Responses, U
 use verbatim_net::server::{Event, RefusedBy, ScramMechanism};
 
 use self::forwarding::{End, Forwarder};
-use crate::passwords;
+use crate::brokers::entrance;
+use crate::logins::passwords;
 use crate::shared::Shared;
 
 /// The time for which a broker may still answer the changes of a client that has gone. A quota can delay them.
@@ -29,7 +31,7 @@ impl Relay for Shared {
         responses: Responses<'a, Self>,
     ) -> Result<(), Closed> {
         let entrance =
-            Box::pin(entrance::find(self, requests.port(), requests.server_name(), requests.host()));
+            Box::pin(entrance::find(&self.brokers, requests.port(), requests.server_name(), requests.host()));
         let entrance = entrance.await;
         let (queue, expected) = mpsc::channel(self.limits.in_flight_requests_per_connection_max);
         let (unanswered, mut answered) = mpsc::channel(1);
@@ -60,7 +62,7 @@ impl Relay for Shared {
     }
 
     fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> UserKeys {
-        passwords::scram_keys(self, mechanism, user)
+        passwords::scram_keys(&self.clusters, &self.authentication, &self.counters, mechanism, user)
     }
 
     fn observe_refusal(&self, host: IpAddr, refused: Refused<'_>) {
@@ -69,7 +71,7 @@ impl Relay for Shared {
             Refused::Login { user, reason } => (&self.counters.failed_logins, *user, *reason),
         };
         counter.add(1);
-        self.refusals.add(user, host, &passwords::explained(self, user, reason));
+        self.authentication.refused.add(user, host, &passwords::explained(&self.clusters, user, reason));
     }
 
     fn observe(&self, event: Event) {

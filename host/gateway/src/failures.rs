@@ -2,16 +2,20 @@
 //!
 //! Connections only note outcomes here. The task in `alarms` decides which refusals a switch has caused.
 
+pub(crate) mod alarms;
 mod causes;
 mod ledger;
+mod outcomes;
 mod responses;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 pub(crate) use self::causes::Cause;
-pub(crate) use self::ledger::{Ledger, Place, Refused};
+pub(crate) use self::ledger::{Ledger, Place, RefusedRequest};
+pub(crate) use self::outcomes::Outcomes;
 pub(crate) use self::responses::{Outcome, outcomes};
 
 #[derive(Default)]
@@ -24,17 +28,13 @@ pub(crate) struct Failures {
 impl Failures {
     /// Returns true if a success of this application can change anything.
     pub(crate) fn is_watching(&self, application: &str) -> bool {
-        self.has_entries.load(Relaxed) && self.lock().has(application)
+        self.has_entries.load(Relaxed) && self.ledger.lock().has(application)
     }
 
     pub(crate) fn with_ledger<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
-        let mut ledger = self.lock();
+        let mut ledger = self.ledger.lock();
         let result = change(&mut ledger);
         self.has_entries.store(!ledger.is_empty(), Relaxed);
         result
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,72 +1,45 @@
 //! A gateway forwards the Kafka protocol to a cluster, and lets modules judge what producers write. This crate is a part of the command
 //! `verbatim`, and no library for other programs.
 //!
-//! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
-//! - `secrets` follows their files, `passwords` decides which are valid, and `refusals` remembers who was not let in.
-//! - `brokers` gives each broker a port or a host name, and `api` lists the requests that are offered, and where each goes.
-//! - `produce` applies the `rules`, which the `follower` takes from the `table` that all gateways of a cluster share.
-//! - `withheld` keeps clients from changing the topic of that table.
-//! - `deployments` writes to that table on behalf of the `module` commands.
-//! - `switching` prepares a live migration from one `side` to the other, and `translation` hides it from the clients.
-//! - After a switch, `alarms` finds the applications whose `outcomes` are `failures`.
-//! - Between the waves of a migration, the `items` of a request go to their owners, and `misplaced` reports what must wait.
-//!   The `probe` of the other cluster spares the clients that use nothing of it any wait for it.
+//! | module | subject |
+//! |---|---|
+//! | `connection` | one client: forwarding its requests, and passing on the responses |
+//! | `translation` | the ids, epochs and sequences that clients keep after a switch |
+//! | `switching` | being ready for a switch: both clusters, the clients' presence, spare connections |
+//! | `waves` | the owners of new names, transactions that would span both clusters, a cluster that hangs |
+//! | `failures` | applications that fail because of a switch |
+//! | `upstream` | the connections of a client to brokers |
+//! | `produce` | judging batches, and the order and retries of a producer's batches |
+//! | `rules` | deploying modules, and the rules in force |
+//! | `logins` | the users' files, passwords and certificates, and the clients that were not let in |
+//! | `clients` | who is connected, with which library, and what each uses and needs |
+//! | `brokers` | the port or the host name of each broker |
+//! | `clusters` | the one or two clusters, and the table that all gateways share |
+//! | `messages` | the offered APIs, where each goes, and the fields of their messages |
+//! | `reports`, `monitor` | counters, problems and the log; the metrics and the status page |
+//!
+//! `shared` has the state of all of them, and `tasks` lists what runs beside the clients.
 
-mod alarms;
-mod api;
-mod arrivals;
-mod broker_ids;
-mod broker_names;
 mod brokers;
-mod certificates;
 mod clients;
+mod clusters;
 mod config;
 mod connection;
-mod continued;
-mod counters;
-mod deployments;
-mod detours;
-mod ends;
 mod failures;
-mod fetch_session;
-mod field;
-mod follower;
-mod framing;
-mod franz_go;
-mod internal_topics;
-mod items;
-mod leaders;
-mod librdkafka;
 mod logins;
-mod misplaced;
+mod messages;
 mod monitor;
-mod needs;
-mod opening;
-mod outcomes;
-mod parts;
-mod passwords;
-mod preconnecting;
-mod probe;
-mod probing;
-mod problems;
 mod produce;
 mod recovery;
-mod refusals;
-mod repeats;
+mod reports;
 mod rules;
-mod secrets;
 mod shared;
-mod side;
-mod size_limits;
-mod standstills;
+mod start_warnings;
 mod switching;
-mod table;
-mod throttling;
+mod tasks;
 mod translation;
 mod upstream;
-mod versions;
-mod warnings;
-mod withheld;
+mod waves;
 mod workers;
 
 use std::collections::BTreeMap;
@@ -75,25 +48,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-pub use broker_names::BrokerNames;
+pub use brokers::BrokerNames;
 use brokers::Brokers;
+pub use clusters::Role;
 pub use config::{Access, Config};
-use deployments::Deployments;
-use follower::Follower;
 pub use logins::Logins;
 pub use recovery::{Recovered, accept_loss, fail_over};
+use rules::deployments::{self, Deployments};
 use shared::Shared;
+pub use start_warnings::warnings;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
 use verbatim_modules::site::Properties;
 use verbatim_modules::{Modules, Topics};
 use verbatim_monitor::{Endpoint, Health, Site as _};
 use verbatim_net::server::{Server, Simulated};
-use verbatim_switch::Participant;
 pub use verbatim_switch::{Assurances, FailedOver, Losses, ignores_suspensions, respect_waves};
+use verbatim_switch::{Ignored as _, Participant};
 use verbatim_topics::patterns::Patterns;
-pub use warnings::warnings;
 use workers::Workers;
 
 /// The time for which a gateway tries to tell the others that it has ended.
@@ -116,10 +90,9 @@ impl Gateway {
     /// A port is in use, or the cluster or the topic of the gateways cannot be used.
     pub async fn start(config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
         let mut gateway = Self::serve(config, modules, None).await?;
-        gateway.following.spawn(secrets::keep_reading(Arc::clone(&gateway.shared)));
-        gateway.following.spawn(passwords::keep_retiring(Arc::clone(&gateway.shared)));
-        gateway.following.spawn(warnings::log(Arc::clone(&gateway.shared)));
-        gateway.following.spawn(standstills::keep_watching());
+        for task in tasks::UNSIMULATED {
+            gateway.following.spawn(tasks::owning(task, &gateway.shared));
+        }
         Ok(gateway)
     }
 
@@ -160,31 +133,26 @@ impl Gateway {
             let _entered = clients.enter();
             endpoint = Some(Endpoint::start((socket, address), protection, Arc::<Shared>::clone(&shared)));
         }
-        switching::prepare(&shared).await?;
+        shared.looking().prepare().await?;
         let mut following = JoinSet::new();
-        let participant = Arc::clone(&shared);
-        following.spawn(switching::keep_describing(Arc::clone(&shared)));
-        following.spawn(async move {
-            let mut follower = Follower::default();
-            match participant.switch.run(&mut || follower.apply(&participant)).await {}
-        });
+        for task in tasks::STARTING {
+            following.spawn(tasks::owning(task, &shared));
+        }
         let started = async {
-            switching::until_routed(&shared).await?;
-            follower::follow_brokers(&shared).await
+            shared.looking().until_routed().await?;
+            brokers::following::follow(&shared.clusters, &shared.brokers, &shared.problems).await
         };
         if let Err(error) = started.await {
             following.shutdown().await;
-            // Otherwise the next deployment waits for its lease.
-            _ = tokio::time::timeout(LEAVE_MAX, shared.switch.leave()).await;
+            let left = timeout(LEAVE_MAX, shared.clusters.switch.leave()).await.map_err(Into::into).flatten();
+            left.ignored("cannot tell the other gateways that this one has not started");
             return Err(error);
         }
-        following.spawn(follower::keep_storing_ports(Arc::clone(&shared)));
-        following.spawn(alarms::keep_raising(Arc::clone(&shared)));
-        following.spawn(switching::keep_looking(Arc::clone(&shared)));
-        following.spawn(probing::keep_probing(Arc::clone(&shared)));
-        following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
+        for task in tasks::SERVING {
+            following.spawn(tasks::owning(task, &shared));
+        }
         // The threads of the clients must own the sockets that it opens for them.
-        following.spawn_on(preconnecting::run(Arc::clone(&shared)), &workers.handle());
+        following.spawn_on(tasks::owning(tasks::preconnect, &shared), &workers.handle());
         let (stop, stopped) = oneshot::channel();
         let stopped = async { _ = stopped.await };
         let serving = workers.handle().spawn(server.relay(Arc::clone(&shared), protection, sockets, stopped));
@@ -201,14 +169,14 @@ impl Gateway {
     /// Returns the addresses of the cluster that the clients use.
     #[must_use]
     pub fn cluster(&self) -> String {
-        self.shared.active().address()
+        self.shared.clusters.active().address()
     }
 
     /// Returns its part in switches.
     #[doc(hidden)]
     #[must_use]
     pub fn participant(&self) -> &Participant {
-        &self.shared.switch
+        &self.shared.clusters.switch
     }
 
     /// Returns the address of the metrics.
@@ -220,13 +188,13 @@ impl Gateway {
     /// Returns the id of each running broker, and the port on which the gateway listens for it.
     #[must_use]
     pub fn ports(&self) -> Vec<(i32, u16)> {
-        self.shared.brokers.ports(self.shared.active().role)
+        self.shared.brokers.ports(self.shared.clusters.active().role)
     }
 
     /// Returns the same for the other cluster, as far as it has answered.
     #[must_use]
     pub fn other_ports(&self) -> Vec<(i32, u16)> {
-        let other = self.shared.other_side(&self.shared.switch.gate.era());
+        let other = self.shared.clusters.other_side(&self.shared.clusters.switch.gate.era());
         other.map_or_else(Vec::new, |side| self.shared.brokers.ports(side.role))
     }
 
@@ -234,14 +202,20 @@ impl Gateway {
     pub fn topics(&self) -> impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         let runtime = tokio::runtime::Handle::current();
-        move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
+        move || {
+            Ok(Box::new(Deployments::read(
+                Arc::clone(&shared.clusters),
+                Arc::clone(&shared.modules),
+                runtime.clone(),
+            )?))
+        }
     }
 
     /// Returns a function that tells the configs of the topics and the patterns for future ones. It blocks the thread briefly.
     pub fn configs(&self) -> impl Fn() -> (BTreeMap<String, Properties>, Patterns) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         let runtime = tokio::runtime::Handle::current();
-        move || runtime.block_on(deployments::configs(shared.active()))
+        move || runtime.block_on(deployments::configs(shared.clusters.active()))
     }
 
     /// Returns a function that tells whether the gateway forwards requests.
@@ -258,12 +232,17 @@ impl Gateway {
         self.shared.last_connections.close(has_fragile_clients).await;
         _ = self.serving.await;
         self.following.shutdown().await;
-        if !matches!(tokio::time::timeout(LEAVE_MAX, self.shared.switch.leave()).await, Ok(Ok(()))) {
+        let switch = &self.shared.clusters.switch;
+        let left = timeout(LEAVE_MAX, switch.leave()).await.map_err(Into::into).flatten();
+        if let Err(error) = left {
             tracing::warn!(
+                error = format!("{error:#}"),
                 "cannot tell the other gateways: the next deployment will wait for this gateway's lease to end"
             );
-            // A fail-over reports it if this fails too.
-            _ = tokio::time::timeout(LEAVE_MAX, self.shared.switch.leave_last_report()).await;
+            let stored = timeout(LEAVE_MAX, switch.leave_last_report()).await.map_err(Into::into).flatten();
+            stored.ignored(
+                "cannot store the offsets that its clients know: a fail-over will miss this gateway's report",
+            );
         }
         if let Some(endpoint) = self.endpoint {
             endpoint.end().await;

@@ -13,8 +13,8 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_topics::patterns::Pattern;
 use verbatim_topics::properties::{MODULE, rules};
 
+use crate::clusters::Side;
 use crate::shared::Shared;
-use crate::side::Side;
 
 const LISTED_MAX: usize = 200;
 
@@ -32,10 +32,10 @@ impl Site for Shared {
     }
 
     fn sections(&self) -> serde_json::Result<Vec<Section>> {
-        let eras = self.switch.gate.eras();
+        let eras = self.clusters.switch.gate.eras();
         let era = &eras.rest;
         let route = era.link.route().unwrap_or_default();
-        let table = self.active().table();
+        let table = self.clusters.active().table();
         let topics = table.topics().into_keys().map(|topic| {
             let properties = table.covered(&topic);
             let modules = Vec::from_iter(
@@ -43,28 +43,28 @@ impl Site for Shared {
             );
             json!({ "topic": topic, "modules": modules })
         });
-        let (gateways, clients) = clients::shown(self);
+        let (gateways, clients) = clients::shown(&self.clusters.switch, &self.clients);
         let content = json!({
             "address": self.brokers.bootstrap,
-            "cluster": self.side(era).address(),
-            "other_cluster": self.other_side(era).map(Side::address),
+            "cluster": self.clusters.side(era).address(),
+            "other_cluster": self.clusters.other_side(era).map(Side::address),
             "switches": eras.latest(),
-            "stage": self.switch.gate.stage(),
+            "stage": self.clusters.switch.gate.stage(),
             "last_switch": route.last_switch(),
             "last_attempt": route.last_attempt(now_ms()),
-            "order": self.target.is_some().then(|| waves::shown(era.link.waves())),
-            "applications": self.switch.outlook().map(verdicts::shown),
+            "order": self.clusters.target.is_some().then(|| waves::shown(era.link.waves())),
+            "applications": self.clusters.switch.outlook().map(verdicts::shown),
             "gateways": Listed::new(gateways, LISTED_MAX),
             "clients": clients,
-            "refused_clients": Listed::new(self.refusals.all(), LISTED_MAX),
-            "failing_applications": self.switch.failures().failures,
+            "refused_clients": Listed::new(self.authentication.refused.all(), LISTED_MAX),
+            "failing_applications": self.clusters.switch.failures().failures,
             "fragile_applications": self.clients.fragile_applications(),
             "requests": self.counters.requests.get(),
             "connections": self.counters.connections(),
             "accepted_batches": self.counters.accepted.get(),
             "changed_batches": self.counters.changed.get(),
             "refused_batches": self.counters.refused.get(),
-            "brokers": Listed::new(self.brokers.status(self.active().role), LISTED_MAX),
+            "brokers": Listed::new(self.brokers.status(self.clusters.active().role), LISTED_MAX),
             "topics": Listed::new(topics, LISTED_MAX),
             "patterns": Listed::new(table.modules.patterns.iter().map(Pattern::shown), LISTED_MAX),
         });
@@ -73,9 +73,9 @@ impl Site for Shared {
     }
 
     fn ready(&self) -> Health {
-        match (*self.is_serving.borrow(), self.switch.obstacle()) {
+        match (*self.is_serving.borrow(), self.clusters.switch.obstacle()) {
             (false, _) => Health::bad("the gateway is starting or stopping\n".to_owned()),
-            (true, Some(why)) => Health::bad(format!("{}\n", self.stopped(&why))),
+            (true, Some(why)) => Health::bad(format!("{}\n", self.clusters.stopped(&why))),
             (true, None) => Health::good("ok"),
         }
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use verbatim_switch::{Assurances, ClusterLink, FailOver, FailedOver};
 
+use crate::clusters::table::Table;
+use crate::clusters::{Role, own_config};
 use crate::config::{Access, Config};
-use crate::side::own_config;
-use crate::table::Table;
 
 /// The cluster that gateways may serve.
 pub struct Recovered {
@@ -44,12 +44,13 @@ pub async fn accept_loss(config: &Config) -> anyhow::Result<Recovered> {
 /// The first cluster answers, the second cannot be used, or it is unknown what is lost.
 pub async fn fail_over(
     [lost, survivor]: [&Access; 2],
-    is_to_target: bool,
+    role_of_survivor: Role,
     assurances: Assurances,
     is_dry_run: bool,
 ) -> anyhow::Result<(Recovered, FailedOver, bool)> {
     let lost = &open(lost);
     let survivor = &open(survivor);
+    let is_to_target = role_of_survivor == Role::Target;
     let command = FailOver { lost, survivor, is_to_target, assurances, is_dry_run };
     let result = command.run().await?;
     Ok((Recovered::at(survivor), result, !is_dry_run && command.is_followed().await))

@@ -1,9 +1,9 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know.
 
 pub(crate) mod aliases;
-pub(crate) mod brokers;
 mod commits;
-pub(crate) mod logs;
+pub(crate) mod former_brokers;
+pub(crate) mod leader_epochs;
 mod members;
 pub(crate) mod offers;
 pub(crate) mod pieces;
@@ -13,13 +13,12 @@ pub(crate) mod resets;
 mod searches;
 pub(crate) mod topic_ids;
 pub(crate) mod transactions;
-pub(crate) mod uses;
 
 use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use verbatim_client::cluster::{Broker, Partition};
+use verbatim_client::cluster::Broker;
 use verbatim_net::server::relay::Requests;
 use verbatim_protocol::messages::FindCoordinatorRequest;
 use verbatim_protocol::shape::fields::{Fields, Shapes};
@@ -27,7 +26,9 @@ use verbatim_protocol::shape::transactions::{ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_
 use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::{Era, Eras, KeyType};
 
-use crate::field;
+use crate::brokers::Brokers;
+use crate::clusters::Clusters;
+use crate::messages::{errors, field};
 use crate::shared::Shared;
 use crate::upstream::pool::{Coordinated, Pool};
 
@@ -36,7 +37,8 @@ pub(crate) const FIND_COORDINATOR_VERSION: i16 = 3;
 
 /// One request whose response the gateway awaits. The broker always sees it, and thus checks the client's permissions.
 pub(crate) struct Exchange<'a, 'b> {
-    pub(crate) shared: &'a Shared,
+    pub(crate) clusters: &'a Clusters,
+    pub(crate) brokers: &'a Brokers,
     pub(crate) eras: &'a Eras,
     /// The era of the first name in the request.
     pub(crate) era: &'a Era,
@@ -63,7 +65,7 @@ impl Exchange<'_, '_> {
             return Ok(response);
         };
         let found = self.find_coordinator(&asked, &subject).await?.filter(|id| *id != asked.id);
-        match found.and_then(|id| self.shared.brokers.running(self.shared.side(self.era).role, id)) {
+        match found.and_then(|id| self.brokers.running(self.clusters.side(self.era).role, id)) {
             Some(broker) if self.pool.to(&broker).await.is_ok() => {
                 self.pool.set_coordinator(subject, broker.clone());
                 self.ask_at(&broker, frame, delay).await
@@ -111,44 +113,4 @@ fn coordinated(key: i16, request: &Fields) -> Option<Coordinated> {
 /// Returns the time for which a member's join may wait. Version 0 of JoinGroup has only the session.
 fn rebalance_ms<T: TryFrom<i64>>(request: &Fields) -> Option<T> {
     request.number(field::REBALANCE_TIMEOUT_MS).or_else(|| request.number(field::SESSION_TIMEOUT_MS))
-}
-
-/// Returns all error codes of a response.
-pub(crate) fn errors(response: &Fields) -> impl Iterator<Item = i16> {
-    response.all(&[field::ERROR_CODE]).filter_map(|code| code.number().try_into().ok())
-}
-
-fn replace_errors(response: &mut Fields, old: &[i16], new: i16) {
-    response.change_numbers(&[field::ERROR_CODE], |code| {
-        if old.iter().any(|old| i64::from(*old) == code) { new.into() } else { code }
-    });
-}
-
-/// Returns the value of a numeric field for each partition, in the order of the message.
-fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
-    let mut topic = "";
-    let mut index = 0;
-    let mut all = Vec::new();
-    for field in message.all(&[field::NAME, field::INDEX, field::PARTITION_INDEX, name]) {
-        match field.name {
-            // A longer name is invalid, and would be copied for each partition.
-            field::NAME => {
-                topic = Some(field.text()).filter(|name| name.len() <= u8::MAX.into()).unwrap_or_default()
-            }
-            field::INDEX | field::PARTITION_INDEX => index = field.number().try_into().unwrap_or(-1),
-            _ => all.push((Partition { topic: topic.to_owned(), index }, field.number())),
-        }
-    }
-    all
-}
-
-pub(crate) fn replace_numbers(message: &mut Fields, names: &[&str], numbers: Vec<i64>) {
-    let mut numbers = numbers.into_iter();
-    message.change_numbers(names, |old| numbers.next().unwrap_or(old));
-}
-
-/// Returns the client id of a request, and what follows it.
-pub(crate) fn split_header(frame: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = frame.get(8..)?.split_first_chunk()?;
-    rest.split_at_checked(i16::from_be_bytes(*length).try_into().unwrap_or(0))
 }

@@ -1,6 +1,10 @@
 //! A client's connection to a broker. The gateway logs in by itself, so that it needs the client neither to renew nor to replace it.
 
 pub(crate) mod expected;
+pub(crate) mod forwarded;
+mod framing;
+pub(crate) mod leaders;
+pub(crate) mod opening;
 pub(crate) mod pool;
 
 use std::time::Duration;
@@ -23,10 +27,10 @@ use verbatim_protocol::{RequestBody, response};
 use verbatim_switch::Spares;
 
 use self::expected::{Expected, Queue};
-use crate::config::Role;
-use crate::framing::first_response;
-pub(crate) use crate::framing::{closed, framed, own_frame, within};
-use crate::opening::{Caller, Opened, SASL_VERSION, Spare, renewal};
+use self::framing::first_response;
+pub(crate) use self::framing::{closed, framed, own_frame, within};
+use self::opening::{Caller, Opened, SASL_VERSION, Spare, renewal};
+use crate::clusters::Role;
 
 /// The time for which a broker may read nothing. It does so during a quota's delay, and clients give up sooner.
 const WRITE_MAX: Duration = Duration::from_secs(60);

@@ -51,8 +51,3 @@ pub use write::retain::{Reason, Removed, RemovedSegment, Retention};
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::DeferredSync as Together;
-
-/// Locks a mutex, even if a thread has panicked while it held it.
-fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -1,8 +1,9 @@
 //! Connections for requests on behalf of clients.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::RefUnwindSafe;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use verbatim_net::client::{ClientConfig, ClientError, Connection};
 use verbatim_protocol::RequestBody;
@@ -40,22 +41,21 @@ impl Pool {
         request: &R,
     ) -> Result<R::Response, ClientError> {
         let _turn = self.turns.acquire().await;
-        let idle =
-            self.idle().extract_if(.., |(to, connection)| to == address && !connection.is_closed()).next();
+        let idle = self
+            .idle
+            .lock()
+            .extract_if(.., |(to, connection)| to == address && !connection.is_closed())
+            .next();
         let connection = match idle {
             Some((_, connection)) => connection,
             None => Connection::connect(address, self.client.clone()).await?,
         };
         let response = connection.send(connection.version_of(R::KEY)?.min(version), request).await?;
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         idle.insert(0, (address.to_owned(), connection));
         idle.retain(|(_, connection)| !connection.is_closed());
         trim(&mut idle);
         Ok(response)
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -65,6 +65,9 @@ fn trim<T>(idle: &mut Vec<(String, T)>) {
     let mut further = 0..CONNECTIONS_MAX;
     idle.retain(|(address, _)| nodes.insert(address.clone()) || further.next().is_some());
 }
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl RefUnwindSafe for Pool {}
 
 #[cfg(test)]
 mod tests {

@@ -3,14 +3,13 @@
 //! A request is always sent after its questions were asked, so its response is as recent as that to a request of their own.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Partition;
 use verbatim_protocol::messages::create_topics_request::CreatableTopic;
-
-use crate::lock;
 
 /// The number of topics or partitions that are worth asking about at the same time.
 pub(crate) const CALLERS_MAX: usize = 2_048;
@@ -100,7 +99,7 @@ impl<Q: Question, R> Combiner<Q, R> {
     /// Returns `None` if the caller that has sent the request was dropped.
     async fn ask_once(&self, question: Q, send: Sending<'_, '_, Q, R>) -> Option<Arc<R>> {
         let (taken, mut pending) = oneshot::channel();
-        lock(&self.waiting).push_back(Waiting { question, taken });
+        self.waiting.lock().push_back(Waiting { question, taken });
         loop {
             tokio::select! {
                 biased;
@@ -113,7 +112,7 @@ impl<Q: Question, R> Combiner<Q, R> {
     async fn send_next(&self, send: Sending<'_, '_, Q, R>) {
         // Yield, so that the callers that have just got a response join this request.
         tokio::task::yield_now().await;
-        let taken = take(&mut lock(&self.waiting));
+        let taken = take(&mut self.waiting.lock());
         let mut questions = Vec::new();
         let mut callers = Vec::new();
         for Waiting { question, taken } in taken {

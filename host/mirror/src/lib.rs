@@ -56,8 +56,3 @@ async fn concurrently<T: Send>(limit: usize, futures: Vec<verbatim_client::BoxFu
     }
     results
 }
-
-/// Locks a mutex, even if a thread has panicked while it held it.
-fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -8,16 +8,17 @@ mod trend;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use verbatim_monitor::{Family, Kind, MetricsSource, MetricsWriter, Section};
 
 pub use self::totals::{Meter, ShownState, Totals, is_healthy};
 #[doc(hidden)]
 pub use self::trend::FALLING_BEHIND_REMEDY;
 use crate::inventory::Inventory;
-use crate::lock;
 use crate::mirror as library;
 use crate::mirror::state::{BrokerStatus, PartitionStatus, Snapshot, State};
 
@@ -165,7 +166,7 @@ impl MirrorMetrics {
     pub fn set_state(&self, mirror: &str, snapshot: Snapshot, inventory: Inventory) {
         let now = Instant::now();
         let mut latest = Mirrored { inventory, ..Mirrored::new(snapshot) };
-        let mut all = self.lock();
+        let mut all = self.mirrors.lock();
         let entry = all.entry(mirror.to_owned()).or_default();
         entry.meter.get_or_insert_with(|| Meter::new(now)).measure(&mut latest.totals, now);
         latest.failure.clone_from(&entry.latest.failure);
@@ -174,18 +175,14 @@ impl MirrorMetrics {
 
     /// Sets the reason for which a mirror ended, or removes it when the mirror works again.
     pub fn set_failure(&self, mirror: &str, failure: Option<String>) {
-        let mut all = self.lock();
+        let mut all = self.mirrors.lock();
         let entry = all.entry(mirror.to_owned()).or_default();
         Arc::make_mut(&mut entry.latest).failure = failure;
     }
 
     /// Returns the state of all mirrors, so that the lock is not held while it is written.
     fn all(&self) -> BTreeMap<String, Arc<Mirrored>> {
-        self.lock().iter().map(|(name, entry)| (name.clone(), Arc::clone(&entry.latest))).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        lock(&self.mirrors)
+        self.mirrors.lock().iter().map(|(name, entry)| (name.clone(), Arc::clone(&entry.latest))).collect()
     }
 }
 
@@ -320,6 +317,9 @@ fn by_partition(out: &mut MetricsWriter<'_>, mirrors: &[Mirror<'_>]) -> fmt::Res
         })
     })
 }
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl RefUnwindSafe for MirrorMetrics {}
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,11 @@
 //! Lets a command show how far a plan has come. The checks report to the task that runs them, if it has a [`Progress`].
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use verbatim_client::BoxFuture;
 
-use crate::{concurrently, lock};
+use crate::concurrently;
 
 tokio::task_local! {
     static CURRENT: Progress;
@@ -33,7 +34,7 @@ impl Progress {
 
     /// Returns the count of the running check, if it has one.
     pub fn count(&self) -> Option<Count> {
-        *lock(&self.0)
+        *self.0.lock()
     }
 }
 
@@ -45,17 +46,17 @@ pub(crate) async fn counting<'a, T: Send + 'a>(
 ) -> Vec<T> {
     let progress = CURRENT.try_with(Progress::clone).unwrap_or_default();
     let count = &*progress.0;
-    *lock(count) = Some(Count { what, done: 0, total: futures.len() });
+    *count.lock() = Some(Count { what, done: 0, total: futures.len() });
     let mut counted: Vec<BoxFuture<'_, T>> = Vec::new();
     for future in futures {
         counted.push(Box::pin(async move {
             let result = future.await;
-            lock(count).iter_mut().for_each(|count| count.done = count.done.saturating_add(1));
+            count.lock().iter_mut().for_each(|count| count.done = count.done.saturating_add(1));
             result
         }));
     }
     let results = concurrently(limit, counted).await;
-    *lock(count) = None;
+    *count.lock() = None;
     results
 }
 

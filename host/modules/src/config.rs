@@ -6,7 +6,7 @@ use std::sync::Arc;
 use verbatim_engine::{Budgets, Compiler, Engine, EngineSettings, Limits, LoadError};
 
 use super::registries::Registries;
-use super::store::FOLDER;
+use crate::deployments::store::FOLDER;
 
 /// The folder of compiled modules, inside the folder of the modules themselves.
 const COMPILED: &str = "compiled";
@@ -62,7 +62,7 @@ impl ModulesConfig {
     }
 
     /// Creates the engine for the data folder. Without compiled modules, starting takes longer, but has the same result.
-    pub(super) fn own_engine(&self) -> Result<(Engine, Arc<Registries>), LoadError> {
+    pub(crate) fn own_engine(&self) -> Result<(Engine, Arc<Registries>), LoadError> {
         if self.without_cache {
             return self.with_registries(None);
         }

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use verbatim_engine::{
     Before, Compiler, Digest, Engine, Generation, Inspection, LoadError, Module, ROLLBACK_WINDOW, Slot,
     SlotSettings,
@@ -17,59 +18,40 @@ use verbatim_protocol::clock::now_ms;
 use verbatim_topics::properties::DEFAULT_MODULE;
 
 mod config;
-mod declaration;
-mod deploy;
-mod direct;
-mod events;
-mod file;
+mod deployments;
+mod files;
 mod former;
-#[doc(hidden)]
-pub mod forwarded;
-#[cfg(feature = "host")]
-mod host;
-mod in_progress;
-mod installed;
-mod keys;
-mod metrics;
-mod problems;
-mod protections;
+mod monitor;
+mod produce;
 mod registries;
-mod remote;
-mod rollback;
-mod section;
-mod service;
-#[doc(hidden)]
-pub mod site;
-mod status;
-mod store;
-mod swap;
-mod swap_error;
-mod topics;
-mod trial;
-mod watched;
+mod topic_configs;
 
 pub use config::ModulesConfig;
-pub use declaration::declare_rewrites;
 #[doc(hidden)]
-pub use deploy::ModeChange;
-pub use deploy::{DeployError, Deployed, Deployment};
-pub use direct::DirectAdmission;
-pub use file::read;
+pub use deployments::deploy::ModeChange;
+pub use deployments::deploy::{DeployError, Deployed, Deployment};
+#[doc(hidden)]
+pub use deployments::site;
+pub use files::declaration::declare_rewrites;
+pub use files::reading::read;
 #[doc(hidden)]
 pub use former::{Asker, Beside, Why};
+#[doc(hidden)]
+pub use produce::gateway;
+pub use produce::mirror::DirectAdmission;
 pub use verbatim_engine::Bound;
 
-use events::Events;
-use in_progress::InProgress;
-pub use in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_TIME_MAX};
-use metrics::Outcomes;
-pub use problems::{Problem, problems, problems_within};
+use deployments::in_progress::InProgress;
+pub use deployments::in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_TIME_MAX};
+pub use deployments::status::{Explanation, Served, Status};
+use deployments::store::Store;
+pub use deployments::store::{Entry, HISTORY_MAX, Outcome, StoreError};
+pub use deployments::swap::{Swap, SwapError, Swapped};
+pub use deployments::topics::{Judged, JudgedMirror, Topics};
+pub use files::problems::{Problem, problems, problems_within};
+use monitor::events::Events;
+use monitor::metrics::Outcomes;
 use registries::Registries;
-pub use status::{Explanation, Served, Status};
-use store::Store;
-pub use store::{Entry, HISTORY_MAX, Outcome, StoreError};
-pub use swap::{Swap, SwapError, Swapped};
-pub use topics::{Judged, JudgedMirror, Topics};
 
 /// Modules by the names that topics select them by.
 pub struct Modules {
@@ -251,7 +233,7 @@ impl Modules {
         let serving = chosen.flatten().unwrap_or_else(|| own.clone());
         let before = if is_lost { None } else { self.watched(name, Some(&own), &serving) };
         self.register(name, Some(Own { module: own, bytes: bytes.to_vec() }), serving, before);
-        let named = self.named.get_mut().unwrap_or_else(PoisonError::into_inner).get(name);
+        let named = self.named.get_mut().get(name);
         let own = named.and_then(|named| named.own.as_ref());
         own.map(|own| own.module.inspect())
             .ok_or_else(|| load(LoadError::Engine { text: "it was not registered".to_owned() }))
@@ -274,19 +256,19 @@ impl Modules {
         let changing = Mutex::new(());
         let in_progress = InProgress::default();
         let named = Arc::new(Named { slot, own, was_swapped, changing, in_progress, outcomes });
-        let mut all = self.named.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.named.write();
         all.insert(name.to_owned().leak(), Arc::clone(&named));
         named
     }
 
     /// Returns the state of a name.
     fn get(&self, name: &str) -> Option<Arc<Named>> {
-        self.named.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.named.read().get(name).cloned()
     }
 
     /// Returns all names with their states.
     fn all(&self) -> BTreeMap<&'static str, Arc<Named>> {
-        self.named.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.named.read().clone()
     }
 
     /// Returns all names, for messages.

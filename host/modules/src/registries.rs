@@ -15,10 +15,12 @@ mod saved;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
-use verbatim_engine::registry::{self as contract, Answer, Fetched, Question, Wanted};
+use verbatim_engine::registry as contract;
+use verbatim_engine::registry::{Answer, Fetched, Question, Wanted};
 use verbatim_monitor::Problem;
 use verbatim_net::client::RegistryUrl;
 
@@ -26,7 +28,6 @@ use self::api::Api;
 use self::login::Login;
 use self::registry::Registry;
 use self::saved::Saved;
-use crate::remote::lock;
 
 /// The number of registries with a cache, beyond which one is forgotten.
 const REGISTRIES_MAX: usize = 8;
@@ -47,17 +48,17 @@ impl Registries {
     }
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        lock(&self.all).values().filter_map(|registry| registry.problem()).collect()
+        self.all.lock().values().filter_map(|registry| registry.problem()).collect()
     }
 
     /// Returns the number of registries for whose failure records are held back.
     pub(crate) fn holding(&self) -> usize {
-        lock(&self.all).values().filter(|registry| registry.holds_records()).count()
+        self.all.lock().values().filter(|registry| registry.holds_records()).count()
     }
 
     fn open(&self, address: &str) -> Result<Arc<Registry>, String> {
         let api = Api::new(RegistryUrl::parse_all(address)?, Arc::clone(&self.login));
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         if all.len() >= REGISTRIES_MAX && !all.contains_key(address) {
             let unused =
                 all.iter().min_by_key(|(_, registry)| registry.used_at()).map(|(address, _)| address.clone());
@@ -94,7 +95,7 @@ impl contract::Registries for Registries {
         if i32::try_from(question.id).is_err() && question.wanted != Wanted::Version {
             return Some(Answer::Unknown);
         }
-        let registry = Arc::clone(lock(&self.all).get(&question.registry)?);
+        let registry = Arc::clone(self.all.lock().get(&question.registry)?);
         let (answer, is_due) = registry.cached(question)?;
         if is_due && let Ok(runtime) = self.runtime() {
             runtime.spawn(registry.refresh(question.clone()));
@@ -111,7 +112,7 @@ impl contract::Registries for Registries {
     }
 
     fn is_busy(&self, registry: &str) -> bool {
-        lock(&self.all).get(registry).is_some_and(|registry| registry.is_busy())
+        self.all.lock().get(registry).is_some_and(|registry| registry.is_busy())
     }
 }
 

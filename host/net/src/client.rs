@@ -36,12 +36,13 @@ mod waiting;
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{MetadataRequest, ProduceRequest, ProduceResponse};
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{RwLock, oneshot};
 use tokio::task::JoinHandle;
@@ -194,7 +195,7 @@ impl Connection {
 
     /// Returns true once either side has closed the connection.
     pub fn is_closed(&self) -> bool {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).closed.is_some()
+        self.waiting.lock().closed.is_some()
     }
 
     /// Waits for the end of the throttle time that a response has announced. An earlier request would wait at the broker.
@@ -319,7 +320,7 @@ impl Connection {
     fn response_to(&self, correlation_id: i32) -> Result<Boxed<'static, Bytes>, ClientError> {
         let (sender, response) = oneshot::channel();
         {
-            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = self.waiting.lock();
             if let Some(reason) = &waiting.closed {
                 return Err(ClientError::Closed { reason: reason.clone() });
             }
@@ -390,7 +391,7 @@ impl Connection {
     pub async fn closed(&mut self) -> Result<String, ClientError> {
         // If the reading task was cancelled, the connection is closed as well.
         let _ = within("end of the connection", self.config.answer_max, &mut self.reading).await?;
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = self.waiting.lock();
         Ok(waiting.closed.clone().unwrap_or_else(|| ENDED_HERE.to_owned()))
     }
 

@@ -9,8 +9,9 @@ mod syntax;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use verbatim_protocol::files::expand_home;
 
 use self::jaas::Module;
@@ -238,7 +239,7 @@ impl Properties {
         let (name, value) = names.iter().find_map(|name| Some((*name, self.values.get(*name)?)))?;
         let same = names.iter().filter(|name| self.values.get(**name) == Some(value));
         let same = same.filter_map(|name| Some(self.given.get(*name)?.full_name.clone()));
-        self.used.lock().unwrap_or_else(PoisonError::into_inner).extend(same);
+        self.used.lock().extend(same);
         Some((name, value))
     }
 
@@ -311,7 +312,7 @@ impl Properties {
 
     /// Returns the names of the security properties that were not used so far.
     pub(crate) fn unused(&self) -> Vec<&str> {
-        let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let used = self.used.lock();
         let names = self.values.keys().filter(|name| names::is_protection(name));
         names.filter(|name| !used.contains(*name)).map(String::as_str).collect()
     }

@@ -14,3 +14,4 @@ pub(crate) mod spares;
 pub(crate) mod stayed;
 pub(crate) mod successors;
 pub(crate) mod transactors;
+pub(crate) mod usage;

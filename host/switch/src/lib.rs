@@ -18,6 +18,7 @@ mod assessing;
 mod cluster;
 mod command;
 mod gateway;
+mod ignored;
 pub mod mutant;
 mod records;
 mod test_hooks;
@@ -29,6 +30,7 @@ pub use applications::streams_group;
 pub use cluster::coordinators::KeyType;
 pub use cluster::link::ClusterLink;
 pub use cluster::store::Entry;
+pub use cluster::stored::settings::Settings;
 pub use cluster::versions::Shortcoming;
 pub use command::cut_over::{CutOver, Findings, Tried, WaveRequest};
 pub use command::ending::{Ending, Fate, Fates};
@@ -52,21 +54,19 @@ pub use gateway::producer_ids;
 pub use gateway::spares::{Spares, Wish};
 pub use gateway::stayed::Stayed;
 pub use gateway::transactors::PRODUCER_FENCED;
+pub use gateway::usage::Usage;
+pub use ignored::Ignored;
 pub use records::accesses::Operation;
 pub use records::demands::{Demand, Need};
 pub use records::failures::{Failure, FailureCause, FailureReport, OpenRequest};
 pub use records::handover::{Handover, Identity, Leader, Member, NextSequence, Transactor};
+pub use records::moving_set::Location;
 pub use records::report::{Aliases, Peer};
 pub use records::route::{Route, Stage, Summary};
-pub use records::settings::Settings;
-pub use records::usage::{Membership, Resource, Usage};
+pub use records::usage::{Membership, Resource};
 pub use test_hooks::{ignores_suspensions, pause_point};
 pub use timings::timings;
 pub use verdicts::{Assessment, Concern, MEMBER_EPOCHS_FROM, Verdict, api_name, complete_from, learns_again};
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
 
 /// Names the first of these topics, groups or gateways.
 fn named(names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {

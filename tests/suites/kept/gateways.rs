@@ -38,12 +38,19 @@ fn a_gateway_of_0_5_0_is_replaced_and_its_clients_return() -> anyhow::Result<()>
 
 #[test]
 fn a_gateway_of_0_6_0_is_replaced_and_its_clients_return() -> anyhow::Result<()> {
-    replace("0.6.0", |gateway| {
-        let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
-        kcat.succeed_with(&["-P", "-b", &gateway.bootstrap(), "-t", WATCHED.0], b"no id\n")?;
-        gateway.module(&["enforce", "has-id", "--force"])?.success()?;
-        check_rule(gateway, WATCHED.0)
-    })
+    replace("0.6.0", enforce_watched)
+}
+
+#[test]
+fn a_gateway_of_0_7_0_is_replaced_and_its_clients_return() -> anyhow::Result<()> {
+    replace("0.7.0", enforce_watched)
+}
+
+fn enforce_watched(gateway: &Gateway) -> anyhow::Result<()> {
+    let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
+    kcat.succeed_with(&["-P", "-b", &gateway.bootstrap(), "-t", WATCHED.0], b"no id\n")?;
+    gateway.module(&["enforce", "has-id", "--force"])?.success()?;
+    check_rule(gateway, WATCHED.0)
 }
 
 fn replace(release: &str, check: fn(&Gateway) -> anyhow::Result<()>) -> anyhow::Result<()> {

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use verbatim_tests::{tools, workspace};
 
 /// The beginnings of kept lines whose type has another name today. Programs do not see the names of types.
-const RENAMED: [(&str, &str); 5] = [
+const RENAMED: [(&str, &str); 6] = [
     ("Beside:", "CandidateStatus"),
     ("Why:", "Explanation"),
     ("json!: note", "Note"),
     ("Cohort:", "MovedSet"),
     ("Party:", "MovingSet"),
+    ("Refusal: count", "RefusedClient"),
 ];
 
 #[test]

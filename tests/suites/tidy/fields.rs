@@ -20,14 +20,14 @@ fn the_gateway_names_only_fields_that_exist() -> anyhow::Result<()> {
         };
         if path.contains("host/protocol/src/shape/") {
             known.extend(found(&declaration));
-        } else if path.ends_with("host/gateway/src/field.rs") {
+        } else if path.ends_with("host/gateway/src/messages/field.rs") {
             named.extend(found(&literal));
         } else if path.contains("host/gateway/src/") && code.contains("shape::fields") {
             stray.extend(found(&literal).into_iter().map(|name| format!("{path}: {name}")));
         }
         Ok(())
     })?;
-    ensure!(stray.is_empty(), "these names belong into host/gateway/src/field.rs: {stray:?}");
+    ensure!(stray.is_empty(), "these names belong into host/gateway/src/messages/field.rs: {stray:?}");
     ensure!(
         named.len() > 20 && named.is_subset(&known),
         "no message has these fields: {:?}",

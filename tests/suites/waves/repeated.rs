@@ -25,8 +25,19 @@ fn only_a_repeated_wave_says_that_it_had_moved() -> anyhow::Result<()> {
         let line = format!(
             "verbatim migrate --direct --live --source {old} --target {new} --topics '.*' --yes {option}"
         );
-        let printed = run_shell(&line)?.success()?;
+        let ended = run_shell(&line)?;
+        let stages = logged_stages(&ended.stderr);
+        let printed = ended.success()?;
+        let expected = if is_repeated { "" } else { "preparing holding promoting serving" };
+        ensure!(stages == expected, "{option}: the command has logged the stages `{stages}`");
         ensure!(printed.contains("An earlier command had moved") == is_repeated, "{option}: {printed}");
     }
     Ok(())
+}
+
+/// Returns the stages of the route from which an operator can reconstruct a switch.
+fn logged_stages(log: &str) -> String {
+    let steps = log.lines().filter(|line| line.contains("the route has taken a step"));
+    let stages = steps.filter_map(|line| line.split_once("stage=\"")?.1.split('"').next());
+    Vec::from_iter(stages).join(" ")
 }

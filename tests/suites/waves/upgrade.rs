@@ -1,10 +1,10 @@
-//! A migration that 4e9217dd has left between two waves goes on after the upgrade, with its running applications.
+//! A migration that an earlier release has left between two waves goes on after the upgrade, with its running applications.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::migration::Migrating;
@@ -13,10 +13,27 @@ use verbatim_tests::{BesideLog as _, programs, tools};
 
 use super::mirror::Mirror;
 
+/// What happens if gateways of the earlier release and of today's run at the same time.
+#[derive(Clone, Copy, PartialEq)]
+enum Mixture {
+    Refused,
+    Served,
+}
+
 #[test]
 #[ignore = "long: needs a build of that release"]
-fn a_pipeline_outlasts_the_upgrade() -> anyhow::Result<()> {
-    let Some(release) = tools::find("verbatim-4e9217dd")? else { return Ok(()) };
+fn a_pipeline_outlasts_the_upgrade_from_0_5_0() -> anyhow::Result<()> {
+    upgrade("verbatim-4e9217dd", Mixture::Refused)
+}
+
+#[test]
+#[ignore = "long: needs a build of that release"]
+fn a_pipeline_outlasts_the_upgrade_from_0_6_0() -> anyhow::Result<()> {
+    upgrade("verbatim-7eb439ad", Mixture::Served)
+}
+
+fn upgrade(program: &str, mixture: Mixture) -> anyhow::Result<()> {
+    let Some(release) = tools::find(program)? else { return Ok(()) };
     let Some(mut site) = Plain::start_with(1, [Duration::ZERO; 2], &[])? else { return Ok(()) };
     let [source, target] = site.clusters.each_ref().map(|one| one.bootstrap());
     let today = programs::verbatim()?;
@@ -42,12 +59,23 @@ fn a_pipeline_outlasts_the_upgrade() -> anyhow::Result<()> {
     }
     pipeline.wait_for_progress()?;
 
-    let refusal = gateway(today, free_ports()?).err().context("a mixed set serves")?;
-    ensure!(format!("{refusal:#}").contains("stop all such gateways"), refusal);
+    match (gateway(today, free_ports()?), mixture) {
+        (Ok(beside), Mixture::Served) => serves_both_clusters(beside)?,
+        (Ok(_), Mixture::Refused) => bail!("a mixed set serves"),
+        (Err(error), _) => ensure!(
+            mixture == Mixture::Refused && format!("{error:#}").contains("stop all such gateways"),
+            error
+        ),
+    }
     drop(mirror);
     site.gateway.stop()?;
     site.gateway = gateway(today, front)?;
-    ensure!(gateway(release.program(), free_ports()?).is_err(), "the earlier release serves again");
+    match mixture {
+        Mixture::Refused => {
+            ensure!(gateway(release.program(), free_ports()?).is_err(), "the earlier release serves again")
+        }
+        Mixture::Served => serves_both_clusters(gateway(release.program(), free_ports()?)?)?,
+    }
     for options in ["--wave shop", "--back --wave count,mail", ""] {
         pipeline
             .wait_for_progress()
@@ -57,6 +85,30 @@ fn a_pipeline_outlasts_the_upgrade() -> anyhow::Result<()> {
     }
     pipeline.wait_for_progress()?;
     pipeline.compare(&site.clusters[1], folder.path()).map(drop)
+}
+
+/// Reads a record from each cluster through a gateway, and stops the gateway.
+fn serves_both_clusters(mut gateway: Gateway) -> anyhow::Result<()> {
+    let kcat = tools::find("kcat")?.context("no kcat")?;
+    // The first has stayed at the old cluster, and the second has moved with `count`.
+    for topic in ["limited-orders", "limited-totals"] {
+        let read = kcat.succeed(&[
+            "-C",
+            "-b",
+            &gateway.bootstrap(),
+            "-t",
+            topic,
+            "-o",
+            "beginning",
+            "-c",
+            "1",
+            "-e",
+            "-f",
+            "%o",
+        ])?;
+        ensure!(!read.is_empty(), "{topic} has no record at the gateway {}", gateway.bootstrap());
+    }
+    gateway.stop()
 }
 
 fn command(program: &Path, line: &str) -> Command {

@@ -16,6 +16,7 @@ use verbatim_mirror::direct::{Choices, Overtaken, Sealed};
 use verbatim_mirror::fence;
 use verbatim_mirror::mirror::Mirror;
 use verbatim_mirror::selection::Selection;
+use verbatim_switch::Ignored as _;
 
 use super::clusters::{Clusters, named};
 use super::host::Host;
@@ -214,9 +215,10 @@ impl Actions<'_> {
         let Clusters { source, target } = clusters;
         let (clients, cause) = tokio::join!(self.release_clients(), silence::explain(undo.cause, clusters));
         // Errors are ignored, because the next run stops and unseals again.
-        let _ = self.clone().stop(undo.mirror).await;
+        self.clone().stop(undo.mirror).await.ignored("the mirror has not stopped cleanly");
         if undo.unseals {
-            let _ = timeout(UNDO_MAX, self.clone().unseal(undo.topics.clone())).await;
+            let unsealed = timeout(UNDO_MAX, self.clone().unseal(undo.topics.clone())).await;
+            unsealed.map_err(Into::into).flatten().ignored("the copies may stay sealed until the next run");
         }
         let lifted =
             if undo.lifts_fence { fencing::lift(config, clusters, &topics).await } else { Ok(Vec::new()) };

@@ -21,6 +21,7 @@ use verbatim_mirror::inventory::{Item, Kind, Note, State};
 use verbatim_mirror::mirror::{MirrorError, OnDataLost, Preview, preview};
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::names::all_of;
+use verbatim_switch::Ignored as _;
 use verbatim_switch::Remedy;
 
 use super::clusters::Clusters;
@@ -92,7 +93,11 @@ async fn check_selection(config: &MigrationConfig, clusters: &Clusters, plan: &m
     or_problem(orphans::check(config, clusters, plan).await, plan);
     if plan.is_direct {
         // Other checks report a cluster that does not answer.
-        for topic in renewal::interrupted(clusters).await.unwrap_or_default() {
+        for topic in renewal::interrupted(clusters)
+            .await
+            .ignored("it is unknown whether a renewal was interrupted")
+            .unwrap_or_default()
+        {
             let text = format!("restore the commits for {topic} that an interrupted command has saved");
             plan.change_target(ChangeKind::Group, text);
         }

@@ -13,6 +13,7 @@ use verbatim_protocol::error::{ErrorCode, describe};
 use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
 use verbatim_protocol::messages::metadata_response::MetadataResponseTopic;
 use verbatim_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
+use verbatim_switch::Ignored as _;
 
 use super::clusters::Client;
 use super::roles::{AsFound, Role};
@@ -104,7 +105,11 @@ pub(super) async fn delete_state_topic(target: &Client) -> anyhow::Result<()> {
             .await?;
         // A group without members and offsets also expires by itself.
         if let Ok(node) = target.cluster.coordinator(STATE_TOPIC).await {
-            let _ = target.cluster.delete_group(node, STATE_TOPIC).await;
+            target
+                .cluster
+                .delete_group(node, STATE_TOPIC)
+                .await
+                .ignored("the group of the mirror is left to expire");
         }
     }
     Ok(())
@@ -170,5 +175,5 @@ async fn await_absence(cluster: &Cluster, topics: &[TopicInfo]) {
             }
         });
     }
-    let _ = timeout(SPREAD_MAX, join_all(asked)).await;
+    timeout(SPREAD_MAX, join_all(asked)).await.ignored("a broker still lists a deleted topic");
 }

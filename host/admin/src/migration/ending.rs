@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Topics};
 use verbatim_mirror::are_one_cluster;
+use verbatim_switch::Ignored as _;
 use verbatim_switch::{pause_point, timings};
 
 pub use self::plan::{EndPlan, Leftover, LeftoverKind};
@@ -164,7 +165,7 @@ fn remove<'a>(client: &'a Client, leftover: &'a Leftover) -> BoxFuture<'a, Resul
                     }
                 };
                 // The controller has confirmed the deletion, so a broker that lags is no failure.
-                _ = timeout(SPREAD_MAX, spread).await;
+                timeout(SPREAD_MAX, spread).await.ignored("a broker still lists a deleted topic");
                 pause_point("removed");
                 Ok(())
             }

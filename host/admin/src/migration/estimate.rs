@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 use verbatim_client::cluster::{Cluster, Partition, TopicInfo};
+use verbatim_switch::Ignored as _;
 
 use super::clusters::Clusters;
 use super::config::MigrationConfig;
@@ -40,7 +41,13 @@ pub(super) struct Baseline {
 impl Baseline {
     /// Reads the end offsets, ignoring errors. Other checks report a cluster that does not answer.
     pub(super) async fn read(source: &Cluster, roles: &Roles, plan: &Plan) -> Self {
-        Self { at: Instant::now(), ends: ends(source, &pending(roles, plan)).await.unwrap_or_default() }
+        Self {
+            at: Instant::now(),
+            ends: ends(source, &pending(roles, plan))
+                .await
+                .ignored("the growth of the topics is unknown")
+                .unwrap_or_default(),
+        }
     }
 
     /// Reads the end offsets again, late enough to show how the source grows.
@@ -87,7 +94,8 @@ pub(super) async fn estimate(
     let places = rests.iter().filter(|rest| rest.offsets > 0).map(|rest| (rest.partition.clone(), rest.from));
     let sample = Sample::read(source, places.collect()).await;
     let partitions: Vec<Partition> = rests.iter().map(|rest| rest.partition.clone()).collect();
-    let sizes = source.log_sizes(&partitions).await.unwrap_or_default();
+    let sizes =
+        source.log_sizes(&partitions).await.ignored("the sizes of the logs are unknown").unwrap_or_default();
     let brokers = clusters.target.cluster.brokers().await.map_or(1, |brokers| brokers.len());
     let later = baseline.later(source, roles, plan).await;
     let growth = baseline.sample_growth(&later, source).await;

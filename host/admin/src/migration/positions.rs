@@ -1,8 +1,8 @@
 //! Reads the facts for the [obstacles](super::obstacles) from both clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use regex::Regex;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, Topics};
 use verbatim_mirror::mirror::OpenTransaction;
@@ -26,7 +26,7 @@ pub(super) struct PositionReader {
 impl PositionReader {
     /// Returns the groups that have read a copy before they had their offsets.
     pub(super) fn early_groups(&self) -> Vec<String> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner).early.iter().cloned().collect()
+        self.memory.lock().early.iter().cloned().collect()
     }
 
     pub(super) async fn read(
@@ -60,7 +60,7 @@ impl PositionReader {
         let former = copies.filter_map(|(topic, copy)| Some((topic, copy.continued_at?))).collect();
         self.add_continued(clusters, listed, former, &mut positions).await?;
 
-        let memory = || self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let memory = || self.memory.lock();
         positions.memory = memory().clone();
         // A standalone host does not list receipts.
         for id in positions.unexplained().iter().map(|id| format!("{RECEIPT_PREFIX}{id}")) {

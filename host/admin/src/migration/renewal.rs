@@ -12,6 +12,7 @@ use verbatim_client::cluster::{TopicInfo, Topics};
 use verbatim_mirror::direct::Commits;
 use verbatim_mirror::mirror::create_placeholders;
 use verbatim_protocol::names::all_of;
+use verbatim_switch::Ignored as _;
 use verbatim_switch::pause_point;
 
 use super::clusters::{Client, Clusters};
@@ -33,8 +34,7 @@ pub(super) async fn replace(config: &MigrationConfig, plan: &Plan) -> anyhow::Re
     let names = Vec::from_iter(found.topics.iter().map(|topic| topic.name()));
     let renewal = Renewal { config, plan, found, names: &names };
     let Err(error) = renewal.run().await else { return Ok(()) };
-    // The next run does this too.
-    _ = target.copies.withdraw_promotions(&names).await;
+    target.copies.withdraw_promotions(&names).await.ignored("the copies may stay sealed until the next run");
     let is_optional = |name: &&str| plan.renewal_of(name).is_some_and(|one| one.is_optional);
     if error.is::<deletion::Refused>() && !config.is_strict && names.iter().all(is_optional) {
         tracing::warn!(topics = all_of(&names), error = format!("{error:#}"), "copies keep too few replicas");

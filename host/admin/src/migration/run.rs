@@ -256,7 +256,7 @@ impl<'a> Run<'a> {
 
     /// Abandons the action that runs, and begins this one.
     fn begin(&mut self, action: Action) {
-        tracing::debug!(action = action.name(), "a step of the migration begins");
+        tracing::info!(action = action.name(), "a step of the migration begins");
         verbatim_switch::pause_point(action.name());
         self.work = None;
         self.hold_steps.begin(&action, Instant::now());

@@ -12,6 +12,7 @@ use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, Snapshot, State};
 use verbatim_mirror::verify::{Both, Incremental, Options, PartitionReport, Verdict, Verifier};
 use verbatim_net::backoff::Patience;
+use verbatim_switch::Ignored as _;
 
 use super::status::Status;
 use crate::offsets::Ends;
@@ -217,7 +218,12 @@ impl Verification {
             topics.entry(partition.topic.clone()).or_default().insert(partition.index, *end);
         }
         // An error is harmless: without the stored progress, the next run only compares more.
-        if matches!(self.mandate.overtaken().await, Ok(None)) && copies.record_verified(topics).await.is_ok()
+        if matches!(self.mandate.overtaken().await, Ok(None))
+            && copies
+                .record_verified(topics)
+                .await
+                .ignored("the progress of the verification is not stored")
+                .is_some()
         {
             self.stored = (Instant::now(), ends.clone());
         }

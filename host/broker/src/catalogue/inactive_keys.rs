@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, store};
-use crate::lock;
 
 impl Topic {
     /// Returns the keys that are known to be inactive. While the topic's module is not loaded, it might read any.
@@ -34,7 +33,7 @@ impl Catalogue {
         &self,
         names: &BTreeMap<String, String>,
     ) -> Result<(), CatalogueError> {
-        let _guard = lock(&self.write);
+        let _guard = self.write.lock();
         let before = self.snapshot();
         let mut draft = Snapshot::clone(&before);
         for topic in before.topics.values().filter(|topic| !topic.inactive_keys.is_empty()) {

@@ -1,8 +1,8 @@
 //! Keeps the leader epochs of the cluster above those of the sources. The crate's README explains the spare broker and the boundary.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 
+use parking_lot::MutexGuard;
 use uuid::Uuid;
 use verbatim_metadata::rules;
 use verbatim_protocol::error::ErrorCode;
@@ -12,7 +12,6 @@ use super::copy::SOURCE_EPOCH_MAX;
 use super::placement::{Placement, Reassignment, Refused, unavailable};
 use super::replicas::Place;
 use crate::errors::ApiError;
-use crate::lock;
 
 /// The highest number by which a leader epoch is raised at once. Its cancellations must fit into one request.
 pub(crate) const RAISE_MAX: i32 = 10_000;
@@ -39,7 +38,7 @@ pub(crate) struct Raise {
 
 impl Cluster {
     pub(crate) fn epochs(&self) -> MutexGuard<'_, Epochs> {
-        lock(&self.epochs)
+        self.epochs.lock()
     }
 
     /// Records that another broker leads a partition of this topic.

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use verbatim_metadata::image::{Broker, Listener};
 use verbatim_metadata::{Image, Member, Pool};
@@ -19,7 +20,6 @@ use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResou
 use verbatim_protocol::protocol::StrBytes;
 
 use crate::errors::ApiError;
-use crate::lock;
 
 /// The time limit for the response of a certain broker.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
@@ -69,14 +69,14 @@ impl Peers {
     /// Returns a retriable error if the broker is unknown or cannot be reached.
     pub(crate) async fn connection(&self, node: i32) -> Result<Arc<Connection>, ApiError> {
         let address = self.address(node).await?;
-        if let Some(peer) = self.open().get(&node)
+        if let Some(peer) = self.open.lock().get(&node)
             && peer.address == address
             && !peer.connection.is_closed()
         {
             return Ok(Arc::clone(&peer.connection));
         }
         let connection = Arc::new(self.connect_to(node, &address).await?);
-        self.open().insert(node, Peer { address, connection: Arc::clone(&connection) });
+        self.open.lock().insert(node, Peer { address, connection: Arc::clone(&connection) });
         Ok(connection)
     }
 
@@ -192,7 +192,7 @@ impl Peers {
 
     /// Returns the versions of an API that all connected brokers support.
     pub(super) fn range_of(&self, api: i16) -> Option<(i16, i16)> {
-        let open = self.open();
+        let open = self.open.lock();
         let ranges = open.values().map(|peer| peer.connection.versions().range_of(api));
         let common = ranges.reduce(|one, other| {
             let (min, max) = one?;
@@ -236,10 +236,6 @@ impl Peers {
         let result = self.send(Some(node), i16::MAX, &request).await?.results.pop();
         let result = result.filter(|result| result.error_code == 0);
         result.map(|result| result.configs).ok_or_else(|| unreported(node, "its settings"))
-    }
-
-    fn open(&self) -> MutexGuard<'_, HashMap<i32, Peer>> {
-        lock(&self.open)
     }
 }
 

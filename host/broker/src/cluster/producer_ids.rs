@@ -4,10 +4,11 @@
 //! brokers in ascending blocks. This host requests blocks that it never uses, and uses up the blocks that brokers already have.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use verbatim_metadata::{Image, Member};
 use verbatim_protocol::error::ErrorCode;
@@ -17,7 +18,6 @@ use super::Cluster;
 use super::peers::failed;
 use super::placement::{confirmed, unavailable};
 use crate::errors::ApiError;
-use crate::lock;
 use crate::partition::Partitions;
 
 /// The number of ids that the source can still assign without reaching those of new producers in this cluster.
@@ -53,7 +53,7 @@ impl Reserved {
     }
 
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<i32, i64>> {
-        lock(&self.brokers)
+        self.brokers.lock()
     }
 }
 

@@ -6,9 +6,10 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use verbatim_net::server::{Reply, ReplyFuture};
 
@@ -76,7 +77,7 @@ pub(crate) fn held(reply: impl Future<Output = (Reply, Reservation)> + Send + 's
     let kept = Arc::clone(&reservation);
     let reply = Box::pin(async move {
         let (reply, reservation) = reply.await;
-        *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(reservation);
+        *kept.lock() = Some(reservation);
         reply
     });
     Box::pin(ReservedBytes { reply, _reservation: reservation })

@@ -13,9 +13,10 @@
 mod session;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -23,7 +24,6 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::PartitionFetch;
 use super::poll::Parts;
-use crate::lock;
 pub(crate) use session::{Key, Session};
 
 /// The age at which a session can be evicted (Kafka's value, which is not configurable).
@@ -111,7 +111,7 @@ impl Sessions {
         let id = changes.session_id;
         let found = self.cache().slots.get(&id).map(|slot| Arc::clone(&slot.session));
         let shared = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let mut session = lock(&shared);
+        let mut session = shared.lock();
         if session.epoch() != changes.epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -134,7 +134,7 @@ impl Sessions {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        lock(&self.cache)
+        self.cache.lock()
     }
 }
 
@@ -163,7 +163,7 @@ impl Turn {
     /// # Errors
     /// As [`Self::choose`].
     pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Session) -> T) -> Result<T, ErrorCode> {
-        let mut session = lock(&self.session);
+        let mut session = self.session.lock();
         if session.epoch() != self.epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use verbatim_protocol::error::ErrorCode;
 
 use super::generation::{Generation, Ticket};
 use super::group::{Group, Rules};
 use super::messages::{Due, Join, Joined, Leaving, MemberIdentity, Response, Sync, Synced, Token};
-use crate::lock;
 
 /// The maximum length of a group id in bytes.
 const ID_BYTES_MAX: usize = 1_000;
@@ -91,15 +91,15 @@ impl Coordinator {
     /// Calls a function with a group if it exists.
     pub(crate) fn inspect<T>(&self, id: &str, look: impl FnOnce(&Group) -> T) -> Option<T> {
         let slot = self.find(id).ok()?;
-        let entry = lock(&slot.entry);
+        let entry = slot.entry.lock();
         (!entry.group.is_blank()).then(|| look(&entry.group))
     }
 
     /// Calls a function with each group.
     pub(crate) fn inspect_all<T>(&self, look: impl Fn(&Arc<str>, &Group) -> T) -> Vec<T> {
-        let slots: Vec<Arc<Slot>> = lock(&self.table).groups.values().cloned().collect();
+        let slots: Vec<Arc<Slot>> = self.table.lock().groups.values().cloned().collect();
         let one = |slot: &Arc<Slot>| {
-            let entry = lock(&slot.entry);
+            let entry = slot.entry.lock();
             (!entry.group.is_blank()).then(|| look(&slot.id, &entry.group))
         };
         slots.iter().filter_map(one).collect()
@@ -107,7 +107,7 @@ impl Coordinator {
 
     /// Returns the time at which [`Self::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Option<u64> {
-        lock(&self.table).timers.first().map(|(at, _)| *at)
+        self.table.lock().timers.first().map(|(at, _)| *at)
     }
 
     pub(crate) fn join(&self, now: u64, id: &str, join: &Join, token: Token, due: &mut Due) {
@@ -169,7 +169,7 @@ impl Coordinator {
 
     /// Calls a function with a group, which is created if necessary. No member can join in the meantime.
     pub(crate) fn alone<T>(&self, now: u64, id: &str, act: impl FnOnce(&mut Group) -> T) -> T {
-        let find = || Ok::<_, Infallible>(lock(&self.table).find_or_add(now, id));
+        let find = || Ok::<_, Infallible>(self.table.lock().find_or_add(now, id));
         let Ok(outcome) = self.on(find, act);
         outcome
     }
@@ -177,7 +177,7 @@ impl Coordinator {
     /// Processes the timeouts of all groups that are due.
     pub(crate) fn tick(&self, now: u64, due: &mut Due) {
         loop {
-            let next = lock(&self.table).due(now);
+            let next = self.table.lock().due(now);
             let Some(id) = next else { return };
             // A group that was removed in the meantime has no timeouts.
             let _ = self.on(|| self.find(&id), |group| group.tick(now, &self.rules, due));
@@ -186,7 +186,7 @@ impl Coordinator {
 
     /// Removes groups without members if `may` allows it.
     pub(crate) fn forget_unused(&self, may: impl Fn(&str) -> bool) {
-        let unused: Vec<Arc<str>> = lock(&self.table).unused.iter().cloned().collect();
+        let unused: Vec<Arc<str>> = self.table.lock().unused.iter().cloned().collect();
         unused.iter().filter(|id| may(id)).for_each(|id| self.forget(id, |_| ()));
     }
 
@@ -199,7 +199,7 @@ impl Coordinator {
     /// Removes one group without members to make room. Returns false if there is none. Its offsets remain and
     /// expire relative to the recorded time.
     fn make_room(&self) -> bool {
-        let unused = lock(&self.table).unused.first().cloned();
+        let unused = self.table.lock().unused.first().cloned();
         let note = |group: &Group| {
             self.forgotten_since.fetch_max(group.since(), Ordering::Relaxed);
         };
@@ -237,13 +237,13 @@ impl Coordinator {
     }
 
     fn find(&self, id: &str) -> Result<Arc<Slot>, ErrorCode> {
-        lock(&self.table).groups.get(id).cloned().ok_or(ErrorCode::UnknownMemberId)
+        self.table.lock().groups.get(id).cloned().ok_or(ErrorCode::UnknownMemberId)
     }
 
     /// Finds the group for a JoinGroup request. Only a member without an id can create one.
     fn find_to_join(&self, now: u64, id: &str, join: &Join) -> Result<Arc<Slot>, ErrorCode> {
         loop {
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             if !join.member_id.is_empty() || table.groups.contains_key(id) {
                 return table.groups.get(id).cloned().ok_or(ErrorCode::UnknownMemberId);
             }
@@ -265,7 +265,7 @@ impl Coordinator {
     ) -> Result<T, E> {
         loop {
             let slot = find()?;
-            let mut entry = lock(&slot.entry);
+            let mut entry = slot.entry.lock();
             // The group was removed from the table after it was found, so search again.
             if entry.is_gone {
                 continue;
@@ -292,7 +292,7 @@ impl Coordinator {
         if !entry.is_gone && (deadline, is_unused) == (entry.deadline, entry.is_unused) {
             return;
         }
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         let before = table.timers.first().map(|(at, _)| *at);
         table.forget(id, entry);
         entry.deadline = deadline;

@@ -5,9 +5,10 @@
 //! is stored.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use verbatim_log::{Io, LogError};
@@ -77,7 +78,7 @@ impl OffsetStore {
 
     /// Returns the stored offsets.
     pub(crate) fn offsets(&self) -> RwLockReadGuard<'_, Offsets> {
-        self.offsets.read().unwrap_or_else(PoisonError::into_inner)
+        self.offsets.read()
     }
 
     /// Waits for a place in the queue, so that a change can be submitted later without waiting.
@@ -173,7 +174,7 @@ impl Work {
             return;
         }
         let written = {
-            let offsets = self.offsets.read().unwrap_or_else(PoisonError::into_inner);
+            let offsets = self.offsets.read();
             let changes: Vec<&Change> = judged.iter().map(|(change, _)| change).collect();
             self.journal.write(&changes, &offsets, self.setup.flush == FlushPolicy::Always)
         };
@@ -182,7 +183,7 @@ impl Work {
             ApiError::new(ErrorCode::CoordinatorNotAvailable, error.to_string())
         });
         let mut completed = Vec::with_capacity(judged.len());
-        let mut offsets = self.offsets.write().unwrap_or_else(PoisonError::into_inner);
+        let mut offsets = self.offsets.write();
         for (change, done) in judged {
             if outcome.is_ok() {
                 offsets.apply(change);
@@ -196,7 +197,7 @@ impl Work {
 
     /// Returns the changes that have an effect and fit into memory. Completes the others immediately.
     fn judge(&self, changes: Vec<(Change, Done)>) -> Vec<(Change, Done)> {
-        let offsets = self.offsets.read().unwrap_or_else(PoisonError::into_inner);
+        let offsets = self.offsets.read();
         let mut bytes = offsets.bytes();
         let mut fitting = Vec::with_capacity(changes.len());
         for (change, done) in changes {

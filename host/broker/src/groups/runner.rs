@@ -1,17 +1,17 @@
 //! Runs the groups: provides the clock and delivers responses to waiting clients.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::coordinator::{Bounds, Coordinator, Keep};
 use super::generation::Ticket;
 use super::group::Rules;
 use super::messages::{Due, Response, Token};
-use crate::lock;
 
 /// The maximum interval between two calls of `tick`.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -45,7 +45,7 @@ impl Runner {
     ) -> oneshot::Receiver<Response> {
         let (sender, response) = oneshot::channel();
         let token = self.next.fetch_add(1, Ordering::Relaxed);
-        self.waiting().insert(token, sender);
+        self.waiting.lock().insert(token, sender);
         self.act(|coordinator, now, due| ask(coordinator, now, token, due));
         response
     }
@@ -55,7 +55,7 @@ impl Runner {
         let mut due = Due::new();
         let outcome = act(&self.coordinator, millis(self.begun.elapsed()), &mut due);
         for (token, response) in due {
-            let sender = self.waiting().remove(&token);
+            let sender = self.waiting.lock().remove(&token);
             if let Some(sender) = sender {
                 // The client may have disconnected.
                 let _ = sender.send(response);
@@ -76,10 +76,6 @@ impl Runner {
             coordinator.deadline().map(|at| Duration::from_millis(at.saturating_sub(now)))
         });
         next.unwrap_or(SLEEP_MAX).min(SLEEP_MAX)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, HashMap<Token, oneshot::Sender<Response>>> {
-        lock(&self.waiting)
     }
 }
 

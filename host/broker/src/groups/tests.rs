@@ -14,9 +14,10 @@ mod restart;
 mod submission;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use verbatim_protocol::error::ErrorCode;
 
 use super::coordinator::{Bounds, Coordinator};
@@ -47,7 +48,7 @@ struct World {
 fn coordinator(coming: &Coming) -> Coordinator {
     let coming = Arc::clone(coming);
     let keep = move |group: &Arc<str>, ticket, generation| {
-        coming.lock().unwrap().push((Arc::clone(group), ticket, generation));
+        coming.lock().push((Arc::clone(group), ticket, generation));
     };
     Coordinator::new(RULES, BOUNDS, Box::new(keep))
 }
@@ -69,7 +70,7 @@ impl World {
     /// Completes all pending writes, successfully or not.
     fn keep(&mut self, is_kept: bool) {
         loop {
-            let coming = std::mem::take(&mut *self.coming.lock().unwrap());
+            let coming = std::mem::take(&mut *self.coming.lock());
             if coming.is_empty() {
                 return;
             }
@@ -98,7 +99,7 @@ impl World {
 
     /// Starts another host on the same disk. Waiting requests are lost.
     fn restart(&mut self) {
-        self.coming.lock().unwrap().clear();
+        self.coming.lock().clear();
         self.due.clear();
         self.coordinator = coordinator(&self.coming);
         for (group, generation) in &self.kept {

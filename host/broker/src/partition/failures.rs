@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::disk::lacks_space;
 use super::reader::Reader;
@@ -64,7 +65,7 @@ pub(super) fn report_unreplicated(reader: &Reader, reason: &str) {
 }
 
 fn record(failure: Failure) -> Option<u64> {
-    LOGGED.lock().unwrap_or_else(PoisonError::into_inner).record(failure, Instant::now())
+    LOGGED.lock().record(failure, Instant::now())
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Records what monitoring shows about a partition: failed reads and writes, and the last write by a mirror.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
 use super::reader::Reader;
-use crate::lock;
 
 /// The time for which a failed write is reported. Clients repeat it more often.
 const FAILURE_LASTS: Duration = Duration::from_secs(60);
@@ -44,7 +44,7 @@ impl Health {
 
     /// Records a failed read. Returns true if the last one failed at another offset.
     pub(super) fn read_failed(&self, offset: i64, error: String) -> bool {
-        let before = lock(&self.failed_read).replace((offset, error));
+        let before = self.failed_read.lock().replace((offset, error));
         before.is_none_or(|(before, _)| before != offset)
     }
 }
@@ -52,19 +52,19 @@ impl Health {
 impl Reader {
     /// Returns the error of the last failed read if the data still exists.
     pub(crate) fn read_failure(&self) -> Option<String> {
-        let (offset, error) = lock(&self.health.failed_read).clone()?;
+        let (offset, error) = self.health.failed_read.lock().clone()?;
         let view = self.view();
         (view.start..view.end).contains(&offset).then(|| format!("offset {offset} cannot be read: {error}"))
     }
 
     /// Records that a write failed because of the disk or the module.
     pub(crate) fn write_failed(&self, error: &str) {
-        *lock(&self.health.failed_write) = Some((Instant::now(), error.to_owned()));
+        *self.health.failed_write.lock() = Some((Instant::now(), error.to_owned()));
     }
 
     /// Returns the error of the last failed write if it is recent.
     pub(crate) fn write_failure(&self) -> Option<String> {
-        let (at, error) = lock(&self.health.failed_write).clone()?;
+        let (at, error) = self.health.failed_write.lock().clone()?;
         (at.elapsed() < FAILURE_LASTS).then(|| format!("a write failed within the last minute: {error}"))
     }
 

@@ -4,10 +4,10 @@
 //! [`verbatim_metadata::rules`], which an exhaustive model has checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::lock;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use verbatim_contract::Replica;
 use verbatim_metadata::rules;
@@ -126,7 +126,7 @@ impl Leadership {
     pub(crate) fn succeed(&self, before: &Self) {
         let known = before.assignment();
         let awaited = before.awaited();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Assignment { isr, hosts, .. } = &state.assignment;
         let has_other_hosts = hosts.iter().chain(&known.hosts).any(|id| *id != self.node);
         if !rules::is_takeover(true, isr.len(), has_other_hosts) {
@@ -134,28 +134,24 @@ impl Leadership {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
-    }
-
     /// Returns the state of the partition as the controller last reported it.
     pub(crate) fn assignment(&self) -> Assignment {
-        self.state().assignment.clone()
+        self.state.lock().assignment.clone()
     }
 
     /// Returns the leader epoch.
     pub(crate) fn epoch(&self) -> i32 {
-        self.state().assignment.leader_epoch
+        self.state.lock().assignment.leader_epoch
     }
 
     /// Returns the end of the log when this leader epoch began.
     pub(crate) fn start(&self) -> i64 {
-        self.state().start
+        self.state.lock().start
     }
 
     /// Applies a decision of the controller within the same leader epoch.
     pub(crate) fn assign(&self, assignment: Assignment) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if assignment.partition_epoch <= state.assignment.partition_epoch {
             // The response to a proposal may arrive before or after the same change in the metadata.
             state.assignment.offline = assignment.offline;
@@ -174,7 +170,7 @@ impl Leadership {
 
     /// Returns all replicas for the module.
     pub(crate) fn replicas(&self) -> Vec<Replica> {
-        let state = self.state();
+        let state = self.state.lock();
         let Assignment { replicas, isr, offline, .. } = &state.assignment;
         let replica =
             |id: &i32| Replica { id: *id, in_sync: isr.contains(id), online: !offline.contains(id) };
@@ -183,14 +179,14 @@ impl Leadership {
 
     /// Returns true if this node is a replica, so that its fetches may count.
     pub(crate) fn has_replica(&self, node: i32) -> bool {
-        node != self.node && self.state().assignment.replicas.contains(&node)
+        node != self.node && self.state.lock().assignment.replicas.contains(&node)
     }
 
     /// Records a fetch that does not diverge. Returns true if the high watermark can advance.
     pub(crate) fn fetched(&self, fetched: Fetched, now: Instant) -> bool {
         let Fetched { node, broker_epoch, offset, batches_end, log_end } = fetched;
         let position = rules::position(offset, &batches_end, log_end);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.followers.get(&node).copied();
         let caught_up = match before {
             Some(known) if position < log_end => {
@@ -212,7 +208,7 @@ impl Leadership {
 
     /// Records the log start of a follower. `None` means that it is about to change.
     pub(crate) fn set_start(&self, node: i32, start: Option<i64>) {
-        let starts = &mut self.state().starts;
+        let starts = &mut self.state.lock().starts;
         match start {
             Some(start) => starts.insert(node, start),
             None => starts.remove(&node),
@@ -221,24 +217,24 @@ impl Leadership {
 
     /// Returns the other replicas with their log starts, as far as they have reported them in this leader epoch.
     pub(crate) fn starts(&self) -> Vec<(i32, Option<i64>)> {
-        let state = self.state();
+        let state = self.state.lock();
         let others = state.assignment.replicas.iter().filter(|id| **id != self.node);
         others.map(|id| (*id, state.starts.get(id).copied())).collect()
     }
 
     /// Returns the stock replicas that may start above the end of the log.
     pub(crate) fn awaited(&self) -> Vec<i32> {
-        self.state().awaited.iter().copied().collect()
+        self.state.lock().awaited.iter().copied().collect()
     }
 
     /// Records that no replica starts above the end of the log.
     pub(crate) fn cover_starts(&self) {
-        self.state().awaited.clear();
+        self.state.lock().awaited.clear();
     }
 
     /// Returns true if a follower of a running broker lacks batches up to `end`, and has stopped fetching before `since`.
     pub(crate) fn has_stalled_follower(&self, end: i64, since: Instant) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.followers.iter().any(|(id, follower)| {
             !state.assignment.offline.contains(id) && follower.offset < end && follower.fetched.0 < since
         })
@@ -246,13 +242,13 @@ impl Leadership {
 
     /// Returns the end to which the log must be truncated when the next leader epoch begins.
     pub(crate) fn truncation(&self) -> Option<i64> {
-        self.state().truncation
+        self.state.lock().truncation
     }
 
     /// Requests a truncation. Returns false if it can take place at once, because there are no other replicas. Otherwise a
     /// new leader epoch has to begin first: consumers check their positions only then.
     pub(crate) fn delays_truncation(&self, to: i64) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.assignment.replicas.len() <= 1 {
             // The leader epoch continues with a shorter log.
             state.start = to.min(state.start);
@@ -267,7 +263,7 @@ impl Leadership {
 
     /// Records that this host's log is durable up to `end`, and returns the new high watermark.
     pub(crate) fn advance(&self, end: i64) -> i64 {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.own = end;
         state.high_watermark = state.next_high_watermark(self.node);
         state.high_watermark
@@ -275,7 +271,7 @@ impl Leadership {
 
     /// Returns the followers that could join the in-sync replicas if the module permits it, with the ends of their logs.
     pub(crate) fn candidates(&self) -> Vec<(Replica, i64)> {
-        let state = self.state();
+        let state = self.state.lock();
         let Assignment { isr, offline, .. } = &state.assignment;
         let is_candidate = |(id, follower): &(&i32, &Follower)| {
             let is_known = isr.contains(id) || offline.contains(id) || state.admitted.contains(id);
@@ -288,33 +284,33 @@ impl Leadership {
 
     /// Permits a follower to join the in-sync replicas with the next proposal.
     pub(crate) fn admit(&self, node: i32) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.admitted.insert(node);
         state.excluded.remove(&node);
     }
 
     /// Records why the module keeps a follower out of the in-sync replicas.
     pub(crate) fn exclude(&self, node: i32, reason: String) {
-        self.state().excluded.insert(node, reason);
+        self.state.lock().excluded.insert(node, reason);
     }
 
     /// Returns the running followers that the module keeps out of the in-sync replicas, with its reasons.
     pub(crate) fn excluded(&self) -> Vec<(i32, String)> {
-        let state = self.state();
+        let state = self.state.lock();
         let running = state.excluded.iter().filter(|(id, _)| !state.assignment.offline.contains(id));
         running.map(|(id, reason)| (*id, reason.clone())).collect()
     }
 
     /// Returns the replicas whose logs have not been compared with this one since the leader epoch began.
     pub(crate) fn unverified(&self) -> Vec<i32> {
-        let state = self.state();
+        let state = self.state.lock();
         let is_unverified = |id: &i32| *id != self.node && !state.followers.contains_key(id);
         state.assignment.replicas.iter().copied().filter(is_unverified).collect()
     }
 
     /// Returns the followers in sync that have batches up to this end.
     pub(crate) fn followers_at(&self, end: i64) -> Vec<i32> {
-        let state = self.state();
+        let state = self.state.lock();
         let has_all = |id: &i32| state.followers.get(id).is_some_and(|follower| follower.offset >= end);
         state.assignment.isr.iter().copied().filter(has_all).collect()
     }
@@ -328,7 +324,7 @@ impl Leadership {
     /// Performs [`Self::propose`] with another condition for followers to stay. It gets the last time at which a follower had
     /// everything.
     pub(crate) fn propose_with(&self, stays: impl Fn(i32, Instant) -> bool) -> Option<Proposal> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let isr = match &state.proposed {
             None => self.due(&state, stays)?,
             Some(isr) if state.repeats => isr.clone(),
@@ -365,12 +361,12 @@ impl Leadership {
 
     /// Requests that the last proposal is sent again, because its response is missing.
     pub(crate) fn repeat(&self) {
-        self.state().repeats = true;
+        self.state.lock().repeats = true;
     }
 
     /// Discards a proposal that the controller has refused.
     pub(crate) fn withdraw(&self) {
-        self.state().proposed = None;
+        self.state.lock().proposed = None;
     }
 }
 

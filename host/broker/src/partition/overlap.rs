@@ -1,11 +1,11 @@
 //! Overlaps the waits of several partitions for the disk, which serves many syncs at once in little more time than one.
 
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
+use parking_lot::Mutex;
+
 use crate::counters::{ThreadCounters, Work};
-use crate::lock;
 
 /// The maximum number of threads that work for one append thread, including itself.
 const THREADS_MAX: usize = 16;
@@ -17,10 +17,12 @@ pub(super) fn overlap<T: Send, R: Send>(
     counters: &ThreadCounters,
     work: impl Fn(&mut T) -> R + Sync,
 ) -> Vec<R> {
-    let slots: Vec<_> = items.map(|(duty, item)| (duty, Mutex::new((item, None)))).collect();
+    let slots: Vec<_> = items.map(|(duty, item)| (duty, Mutex::new((item, false, None)))).collect();
     let work_on_free = |begin: &dyn Fn(Work)| {
         for (duty, slot) in &slots {
-            if let Ok((item, result @ None)) = slot.try_lock().as_deref_mut() {
+            // After a panic, an item is half changed, and no other thread may begin it again.
+            if let Some((item, is_begun @ false, result)) = slot.try_lock().as_deref_mut() {
+                *is_begun = true;
                 begin(*duty);
                 *result = Some(work(item));
             }
@@ -34,17 +36,19 @@ pub(super) fn overlap<T: Send, R: Send>(
         work_on_free(&show);
         for (duty, slot) in &slots {
             show(*duty);
-            drop(lock(slot));
+            drop(slot.lock());
         }
     });
-    let slots = slots.into_iter().map(|(_, slot)| slot.into_inner().unwrap_or_else(PoisonError::into_inner));
-    slots.map(|(mut item, result)| result.unwrap_or_else(|| work(&mut item))).collect()
+    let slots = slots.into_iter().map(|(_, slot)| slot.into_inner());
+    slots.map(|(mut item, _, result)| result.unwrap_or_else(|| work(&mut item))).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Condvar;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
     use std::time::Duration;
+
+    use parking_lot::Condvar;
 
     use super::*;
     use crate::counters::Counters;
@@ -55,13 +59,26 @@ mod tests {
         let changed = Condvar::new();
         let items = (0..100).map(|item| (Work::Other, item));
         let results = overlap(items, &Counters::new(1).thread(0), |item| {
-            *lock(&begun) += 1;
+            *begun.lock() += 1;
             changed.notify_all();
             let patience = Duration::from_secs(60);
-            let waited = changed.wait_timeout_while(lock(&begun), patience, |begun| *begun < THREADS_MAX);
-            assert!(waited.is_ok_and(|(_, waited)| !waited.timed_out()));
+            let waited = changed.wait_while_for(&mut begun.lock(), |begun| *begun < THREADS_MAX, patience);
+            assert!(!waited.timed_out());
             *item
         });
-        assert_eq!((results, *lock(&begun)), ((0..100).collect(), 100));
+        assert_eq!((results, *begun.lock()), ((0..100).collect(), 100));
+    }
+
+    #[test]
+    fn an_item_that_panics_is_not_begun_again() {
+        let tries = Mutex::new(Vec::new());
+        let items = (0..100).map(|item| (Work::Other, item));
+        let work = |item: &mut i32| {
+            tries.lock().push(*item);
+            assert!(*item != 0, "the expected panic");
+        };
+        let run = catch_unwind(AssertUnwindSafe(|| overlap(items, &Counters::new(1).thread(0), work)));
+        assert!(run.is_err());
+        assert_eq!(tries.lock().iter().filter(|item| **item == 0).count(), 1);
     }
 }

@@ -3,9 +3,10 @@
 pub(crate) mod copy;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use verbatim_contract::EpochAnswer;
 use verbatim_log::{LogError, LogReader, View};
@@ -17,7 +18,6 @@ use super::refusals::Refusals;
 use super::role::Role;
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
-use crate::lock;
 
 /// A partition's state for readers.
 #[derive(Debug)]
@@ -211,8 +211,8 @@ impl Reader {
         }
     }
 
-    fn waiters(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Notify>>> {
-        lock(&self.waiters)
+    fn waiters(&self) -> parking_lot::MutexGuard<'_, Vec<Weak<Notify>>> {
+        self.waiters.lock()
     }
 }
 

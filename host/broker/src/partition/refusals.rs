@@ -1,14 +1,14 @@
 //! Tells a module that stops a topic from one that refuses an invalid record now and then.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use verbatim_contract::{Policy, Reason};
 use verbatim_engine::Stamp;
 
 use crate::catalogue::Topic;
 use crate::catalogue::properties::DEFAULT_MODULE;
-use crate::lock;
 
 /// The number of refusals without a stored record between them that is a problem.
 const IN_A_ROW: usize = 10;
@@ -84,7 +84,7 @@ impl Refusals {
         stamp: Option<Stamp>,
         text: &str,
     ) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let generation = |last: &Last| stamp.filter(|_| last.module == module).map(|stamp| stamp.generation);
         let before = state.last.take().filter(|last| last.holds(topic, generation(last)));
         if kind == Kind::Invalid && before.as_ref().is_some_and(|before| before.kind != kind) {
@@ -102,14 +102,10 @@ impl Refusals {
 
     /// Records that the partition has stored records.
     pub(super) fn stored(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.stored_at = Some(Instant::now());
         // Valid records are lost even if the module leaves others unchanged.
         state.last.take_if(|last| last.kind != Kind::Unchangeable);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.0)
     }
 }
 
@@ -119,7 +115,7 @@ pub(crate) fn problem<'a>(
     partitions: impl Iterator<Item = &'a Refusals>,
     generation: impl Fn(&str) -> Option<u64>,
 ) -> Option<Last> {
-    let states: Vec<State> = partitions.map(|refusals| refusals.lock().clone()).collect();
+    let states: Vec<State> = partitions.map(|refusals| refusals.0.lock().clone()).collect();
     let stored_at = states.iter().filter_map(|state| state.stored_at).max();
     let mut of_topic = 0_usize;
     let mut current = states

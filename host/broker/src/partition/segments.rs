@@ -3,8 +3,9 @@
 //! A stock follower gives up a partition until the next leader epoch if the batches of one response exceed its segment size.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tokio::sync::watch;
 use verbatim_metadata::Image;
 use verbatim_protocol::error::ErrorCode;
@@ -42,12 +43,12 @@ impl SegmentSizes {
 
     /// Records the size with which a broker was started.
     pub(crate) fn set_started(&self, node: i32, epoch: i64, bytes: usize) {
-        self.started.write().unwrap_or_else(PoisonError::into_inner).insert(node, (epoch, bytes));
+        self.started.write().insert(node, (epoch, bytes));
     }
 
     /// Returns the size with which a broker was last started, if it is known.
     pub(crate) fn started(&self, image: &Image, node: i32) -> Option<usize> {
-        let (epoch, bytes) = *self.started.read().unwrap_or_else(PoisonError::into_inner).get(&node)?;
+        let (epoch, bytes) = *self.started.read().get(&node)?;
         (image.brokers.get(&node)?.epoch == epoch).then_some(bytes)
     }
 

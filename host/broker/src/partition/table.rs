@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tokio::sync::watch;
 use uuid::Uuid;
 use verbatim_log::folder::DataFolder;
@@ -120,7 +121,7 @@ impl Partitions {
 
     /// Returns a partition that was opened, even if it went offline later.
     pub(crate) fn opened(&self, topic: &Topic, index: u32) -> Result<Arc<Reader>, ApiError> {
-        let partitions = self.table.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.table.read();
         match partitions.get(&PartitionId { topic: topic.id, index }) {
             Some(Ok(reader)) => Ok(Arc::clone(reader)),
             Some(Err(reason)) => Err(offline(topic, index, reason)),
@@ -131,7 +132,7 @@ impl Partitions {
     /// Returns all partitions of visible topics, ordered by topic and number. Partitions that have not been
     /// opened yet are omitted.
     pub(crate) fn each(&self, snapshot: &Snapshot) -> Vec<PartitionView> {
-        let partitions = self.table.read().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.table.read();
         let all = snapshot.visible().flat_map(|topic| (0..topic.partitions).map(move |index| (topic, index)));
         let view = |(topic, index): (&Arc<Topic>, u32)| {
             let slot = partitions.get(&PartitionId { topic: topic.id, index })?.clone();
@@ -178,7 +179,7 @@ impl Partitions {
             if let (Ok(()), Err(error)) = (&first, &slot) {
                 first = Err(error.clone());
             }
-            self.table_mut().insert(id, slot.map_err(|error| error.text));
+            self.table.write().insert(id, slot.map_err(|error| error.text));
         }
         first
     }
@@ -194,7 +195,7 @@ impl Partitions {
         let mut removing = Vec::new();
         for index in indices {
             let id = PartitionId { topic: topic.id, index };
-            self.table_mut().remove(&id);
+            self.table.write().remove(&id);
             let path = self.path(topic, index);
             let together = together.clone();
             let remove = move |worker: &mut Worker| worker.remove(id, &path, &together);
@@ -229,10 +230,6 @@ impl Partitions {
 
     fn path(&self, topic: &Topic, index: u32) -> PathBuf {
         self.folder.partition_path(&topic.name, index)
-    }
-
-    fn table_mut(&self) -> RwLockWriteGuard<'_, HashMap<PartitionId, Slot>> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

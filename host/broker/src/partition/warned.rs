@@ -1,9 +1,8 @@
 //! Remembers the refusals that have been logged as warnings.
 
 use super::LocalPartition;
-use crate::lock;
+use parking_lot::Mutex;
 use std::collections::HashSet;
-use std::sync::Mutex;
 use verbatim_contract::Reason;
 use verbatim_engine::Stamp;
 
@@ -33,7 +32,7 @@ impl Warned {
     }
 
     fn insert(&self, refused: Refused) -> bool {
-        let mut warned = lock(&self.0);
+        let mut warned = self.0.lock();
         warned.len() < WARNINGS_MAX && warned.insert(refused)
     }
 }

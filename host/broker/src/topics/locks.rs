@@ -1,9 +1,9 @@
 //! Serializes the changes of each topic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use crate::lock;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 type Lock = Arc<tokio::sync::Mutex<()>>;
@@ -26,7 +26,7 @@ pub(crate) struct Locked<'a> {
 
 impl Locks {
     fn used(&self) -> MutexGuard<'_, BTreeMap<String, (usize, Lock)>> {
-        lock(&self.used)
+        self.used.lock()
     }
 
     fn enter(&self, name: &str) -> (Locked<'_>, Lock) {

@@ -2,13 +2,12 @@
 //! second.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 use verbatim_topics::MirrorClient;
 
-use crate::lock;
 use crate::throttle::Client;
 
 /// The time after its last write for which a mirror is still listed for a topic.
@@ -35,7 +34,7 @@ impl Mirrors {
     /// Records that a write has waited for followers since this moment.
     pub(crate) fn waits(&self, since: Instant, now: Instant) {
         if now.duration_since(since) >= STALLS_AFTER {
-            let mut stall = lock(&self.stall);
+            let mut stall = self.stall.lock();
             let ongoing = stall.filter(|(_, seen)| now.duration_since(*seen) < GAP_MAX);
             *stall = Some((ongoing.map_or(since, |(began, _)| began.min(since)), now));
         }
@@ -43,7 +42,7 @@ impl Mirrors {
 
     /// Returns true if a mirror that has been silent for this time may only be waiting for this host's responses.
     pub(crate) fn may_be_stalled(&self, silent: Duration, now: Instant) -> bool {
-        let stall = *lock(&self.stall);
+        let stall = *self.stall.lock();
         stall.is_some_and(|(began, seen)| {
             now.duration_since(seen) < GAP_MAX * 2 && silent <= now.duration_since(began) + GAP_MAX
         })
@@ -52,7 +51,7 @@ impl Mirrors {
     /// Records an exact write.
     pub(crate) fn wrote(&self, topic: Uuid, (address, name): Client<'_>) {
         let name = name.get(..name.floor_char_boundary(NAME_BYTES_MAX)).unwrap_or_default();
-        let mut topics = self.lock();
+        let mut topics = self.topics.lock();
         if topics.len().is_power_of_two() && !topics.contains_key(&topic) {
             // Remove outdated topics. This happens only when the number of topics is a power of two, so its
             // cost is negligible.
@@ -72,7 +71,7 @@ impl Mirrors {
 
     /// Returns the mirrors that have recently written to these topics, each with the number of topics.
     pub(crate) fn of(&self, topics: impl Iterator<Item = Uuid>) -> BTreeMap<MirrorClient, usize> {
-        let all = self.lock();
+        let all = self.topics.lock();
         let mut found = BTreeMap::new();
         for (mirror, last) in topics.filter_map(|topic| all.get(&topic)).flatten() {
             if last.elapsed() < LATELY {
@@ -81,10 +80,6 @@ impl Mirrors {
             }
         }
         found
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<(MirrorClient, Instant)>>> {
-        lock(&self.topics)
     }
 }
 

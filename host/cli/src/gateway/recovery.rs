@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use serde_json::json;
 use verbatim_admin::connect::{Side, reach};
+use verbatim_gateway::Role;
 use verbatim_gateway::{Assurances, Config, FailedOver, Losses, Recovered};
 use verbatim_monitor::quoted;
 use verbatim_protocol::names::all_of;
@@ -40,19 +41,19 @@ pub(super) async fn fail_over(
         .as_ref()
         .ok_or_else(|| missing(PLACE, "target", "a fail-over needs both clusters of the gateways"))?;
     let named = Vec::from_iter(brokers(PLACE, OPTION, lost)?.iter().map(ToString::to_string));
-    let (clusters, is_to_target, side) = match [&config.cluster, target]
+    let (clusters, role, side) = match [&config.cluster, target]
         .map(|one| named.iter().all(|address| one.own.bootstrap.contains(address)))
     {
-        [true, _] => ([&config.cluster, target], true, target_side()),
-        [_, true] => ([target, &config.cluster], false, Side::CLUSTER),
+        [true, _] => ([&config.cluster, target], Role::Target, target_side()),
+        [_, true] => ([target, &config.cluster], Role::Bootstrap, Side::CLUSTER),
         _ => return Err(wrong(PLACE, OPTION, lost, "an address in --bootstrap-server or in --target").into()),
     };
     reach(&clusters[1].own, side).await?;
-    let mut of_survivor = if is_to_target { of_target } else { of_first };
+    let mut of_survivor = if role == Role::Target { of_target } else { of_first };
     of_survivor.extend(["--bootstrap-server".to_owned(), clusters[1].own.bootstrap.join(",")]);
     tracing::info!("checking that {lost} is lost, and waiting up to 40 seconds for the gateways' reports");
     let (Recovered { cluster, topics }, result, is_followed) =
-        verbatim_gateway::fail_over(clusters, is_to_target, assurances, is_dry_run)
+        verbatim_gateway::fail_over(clusters, role, assurances, is_dry_run)
             .await
             .context("cannot fail over")
             .map_err(|error| Invocation::own().with_copies_at(of_survivor).fail(error, output))?;

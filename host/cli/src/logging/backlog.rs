@@ -3,8 +3,10 @@
 //! tracing-appender is not used, because it never waits for a line: a crash would lose the last ones.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 /// The time after which the writer counts as behind. No caller waits again until it has caught up.
 const WAIT_MAX: Duration = Duration::from_millis(100);
@@ -55,12 +57,12 @@ impl Backlog {
 
     /// Waits until all lines are written, or for this time.
     pub(super) fn drain(&self, limit: Duration) {
-        drop(self.written.wait_timeout_while(self.lock(), limit, |state| state.busy_since.is_some()));
+        self.written.wait_while_for(&mut self.state.lock(), |state| state.busy_since.is_some(), limit);
     }
 
     /// Returns the time for which the caller may wait for this line.
     fn add(&self, line: &[u8]) -> Duration {
-        let State { waiting, busy_since } = &mut *self.lock();
+        let State { waiting, busy_since } = &mut *self.state.lock();
         if waiting.bytes < BYTES_MAX {
             waiting.bytes += line.len();
             waiting.kept.push(line.to_vec());
@@ -72,17 +74,13 @@ impl Backlog {
     }
 
     fn take(&self) -> Lines {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while state.waiting.kept.is_empty() {
             state.busy_since = None;
             self.written.notify_all();
-            state = self.added.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.added.wait(&mut state);
         }
         std::mem::take(&mut state.waiting)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The status page and the metrics of a migration.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use verbatim_admin::migration::{Phase, Status};
 use verbatim_mirror::metrics::MirrorMetrics;
@@ -41,7 +41,7 @@ impl Page {
             let listed = Listed::new(status.applications.iter(), APPLICATIONS_MAX);
             content.as_object_mut().map(|fields| fields.insert("applications".to_owned(), json!(listed)));
         }
-        *self.migration.lock().unwrap_or_else(PoisonError::into_inner) = content;
+        *self.migration.lock() = content;
         if status.phase > Phase::Preparing {
             self.mirror.set_state(MIRROR, (*status.snapshot).clone(), (*status.inventory).clone());
         }
@@ -54,7 +54,7 @@ impl MetricsSource for Page {
     }
 
     fn sections(&self) -> Vec<Section> {
-        let content = self.migration.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let content = self.migration.lock().clone();
         [Section { name: "migration", content, problems: Vec::new() }]
             .into_iter()
             .chain(self.mirror.section())

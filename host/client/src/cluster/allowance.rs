@@ -4,10 +4,9 @@
 //! send a smaller one instead (KAFKA-9677). So requests shrink if responses are discarded for some seconds, and grow again
 //! with data. Shorter pauses are normal for a client at its quota.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::lock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The minimum size of a request in bytes. The first batch is returned whole in any case.
@@ -37,12 +36,12 @@ impl FetchSizeLimit {
         consumer_byte_rate of this client, so that it allows the largest batch within ten seconds";
 
     pub(crate) fn bytes(&self) -> usize {
-        self.state().bytes.unwrap_or(usize::MAX)
+        self.0.lock().bytes.unwrap_or(usize::MAX)
     }
 
     /// Records a response with this number of bytes to a request for at most `asked` bytes.
     pub(crate) fn answered(&self, asked: usize, bytes: usize, throttle: Duration) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if bytes > 0 {
             *state =
                 State { bytes: state.bytes.map(|max| max.saturating_add(bytes / 4)), discarded_since: None };
@@ -53,9 +52,5 @@ impl FetchSizeLimit {
             let smaller = asked.min(state.bytes.unwrap_or(asked)) / divisor;
             *state = State { bytes: Some(smaller.max(BYTES_MIN)), discarded_since: None };
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.0)
     }
 }

@@ -2,13 +2,14 @@
 //! another, so thousands of partitions would otherwise take minutes.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use verbatim_net::client::{ClientError, Connection};
 
 use super::combinable::Combinable;
-use crate::{BoxFuture, lock};
+use crate::BoxFuture;
 
 /// The number of requests in flight that are sent as they are, and of combined ones.
 const SINGLE_MAX: usize = 2;
@@ -75,7 +76,7 @@ impl<R: Combinable> Combiner<R> {
     }
 
     fn add(&self, waiting: Waiting<R>) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.waiting.push_back(waiting);
         if queue.senders < COMBINED_MAX {
             queue.senders = queue.senders.saturating_add(1);
@@ -111,11 +112,11 @@ async fn send_waiting<R: Combinable>(queue: Arc<Mutex<Queue<R>>>) {
     loop {
         // Yield, so that callers that have just got their responses can join the next request.
         tokio::task::yield_now().await;
-        let Some((request, first, mut all)) = lock(&queue).take() else { return };
+        let Some((request, first, mut all)) = queue.lock().take() else { return };
         let response = first.connection.send(first.version, &request).await;
         if response.is_err() {
             // Drop this connection's other requests, which would otherwise time out one after another.
-            lock(&queue).waiting.retain(|one| !Arc::ptr_eq(&one.connection, &first.connection));
+            queue.lock().waiting.retain(|one| !Arc::ptr_eq(&one.connection, &first.connection));
         }
         if all.is_empty() {
             _ = first.response.send(response);

@@ -1,16 +1,16 @@
 //! Checks that each broker belongs to the cluster that named it. An advertised address such as `localhost:9092` can lead
 //! to a broker of any other cluster.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use verbatim_net::client::{ClientConfig, ClientError, Connection};
 use verbatim_protocol::messages::MetadataRequest;
 
 use super::{Cluster, ClusterError, Topics};
-use crate::{BoxFuture, lock};
+use crate::BoxFuture;
 
 /// The first version of Metadata with the cluster id.
 const CLUSTER_ID_FROM: i16 = 2;
@@ -45,8 +45,11 @@ impl Identity {
     /// Returns an error if a broker with this cluster id is a stranger.
     async fn refusal(&self, address: &str, id: Option<String>, config: ClientConfig) -> Option<ClientError> {
         let id = id?;
-        let origin =
-            self.lock().get_or_insert_with(|| Origin { id: id.clone(), address: address.to_owned() }).clone();
+        let origin = self
+            .0
+            .lock()
+            .get_or_insert_with(|| Origin { id: id.clone(), address: address.to_owned() })
+            .clone();
         if origin.id == id {
             return None;
         }
@@ -55,14 +58,10 @@ impl Identity {
             cluster_id(&Connection::connect(origin.address.as_str(), config).await.ok()?).await.ok()?
         };
         if origin.address == address || now.await.as_ref() == Some(&id) {
-            *self.lock() = Some(Origin { id, address: origin.address.clone() });
+            *self.0.lock() = Some(Origin { id, address: origin.address.clone() });
             return None;
         }
         Some(stranger((address, &id), (&origin.address, &origin.id)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Origin>> {
-        lock(&self.0)
     }
 }
 
@@ -112,7 +111,7 @@ impl Cluster {
     /// As [`Cluster::topics`].
     pub async fn id(&self) -> Result<Option<String>, ClusterError> {
         self.topics(Topics::Named(&[])).await?;
-        Ok(self.inner.identity.lock().as_ref().map(|origin| origin.id.clone()))
+        Ok(self.inner.identity.0.lock().as_ref().map(|origin| origin.id.clone()))
     }
 
     /// Checks now that the advertised addresses lead to this cluster, as each new connection does. Ignores brokers that

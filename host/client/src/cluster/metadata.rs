@@ -1,9 +1,10 @@
 //! Requests Metadata, and combines the requests of concurrent callers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{MetadataRequest, TopicName};
@@ -13,7 +14,7 @@ use super::link::Link;
 use super::tries::Fault;
 use super::types::{At, ClusterError, NO_LEADER, Partition, PartitionInfo, TopicInfo, Topics};
 use super::{Cluster, ask};
-use crate::{BoxFuture, lock};
+use crate::BoxFuture;
 
 /// The first version that does not create the requested topics.
 const VERSION_MIN: i16 = 4;
@@ -73,12 +74,12 @@ impl Cluster {
         let asked = &self.inner.asked;
         let own = names.unwrap_or_default();
         let before = asked.begun.load(Ordering::SeqCst);
-        lock(&asked.wanted).extend(own.iter().cloned());
+        asked.wanted.lock().extend(own.iter().cloned());
         let _turn = asked.turn.lock().await;
         if !self.known().has_after(names, before) {
             // Yield, so that concurrent callers share this request.
             tokio::task::yield_now().await;
-            let mut wanted = std::mem::take(&mut *lock(&asked.wanted));
+            let mut wanted = std::mem::take(&mut *asked.wanted.lock());
             wanted.extend(own.iter().cloned());
             self.ask_metadata(names.map(|_| Vec::from_iter(wanted)).as_deref()).await?;
         }
@@ -148,7 +149,7 @@ impl Cluster {
     async fn refresh(&self, topic: &str) -> Result<(), Fault> {
         let asked = &self.inner.asked;
         let before = asked.begun.load(Ordering::SeqCst);
-        lock(&asked.wanted).insert(topic.to_owned());
+        asked.wanted.lock().insert(topic.to_owned());
         let mut turn = asked.turn.lock().await;
         if self.known().reported_after(topic, before) {
             return Ok(());
@@ -156,7 +157,7 @@ impl Cluster {
         if let Some((_, reason)) = turn.as_ref().filter(|(question, _)| *question > before) {
             return Err(Fault::Passing(reason.clone()));
         }
-        let mut names = std::mem::take(&mut *lock(&asked.wanted));
+        let mut names = std::mem::take(&mut *asked.wanted.lock());
         names.insert(topic.to_owned());
         let names: Vec<String> = names.into_iter().collect();
         let done = self.ask_metadata(Some(&names)).await;

@@ -22,7 +22,7 @@ const CHECKS_MAX: usize = 3;
 const REUSED: Duration = Duration::from_millis(500);
 
 /// A permit, and the beginning of its last successful check.
-pub(super) type Shared = Arc<(AssertUnwindSafe<Box<dyn Permit>>, std::sync::Mutex<Option<Instant>>)>;
+pub(super) type Shared = Arc<(AssertUnwindSafe<Box<dyn Permit>>, parking_lot::Mutex<Option<Instant>>)>;
 
 /// A condition for changes.
 pub trait Permit: Debug + Send + Sync {
@@ -58,13 +58,13 @@ impl Cluster {
         let Some((permit, checked)) = self.permit.as_deref().filter(|_| is_change(api)) else {
             return Ok(());
         };
-        if api == ApiKey::OffsetCommit && crate::lock(checked).is_some_and(|begun| begun.elapsed() < REUSED) {
+        if api == ApiKey::OffsetCommit && checked.lock().is_some_and(|begun| begun.elapsed() < REUSED) {
             return Ok(());
         }
         for _ in 0..CHECKS_MAX {
             let begun = Instant::now();
             let result = permit.check().await;
-            *crate::lock(checked) = result.is_ok().then_some(begun);
+            *checked.lock() = result.is_ok().then_some(begun);
             result?;
             if begun.elapsed() < FRESH {
                 break;

@@ -1,8 +1,9 @@
 //! The state that followed partitions, brokers' tasks and the fetcher's handles share.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -17,7 +18,6 @@ use super::states::{FollowedPartition, PartitionStates, Phase, Raw};
 use super::witness::Witness;
 use super::{FetchConfig, FetchPosition, FetchedBatches, Leader, Stop};
 use crate::cluster::{Cluster, Partition};
-use crate::lock;
 
 /// The state that handles own. The tasks end when the last handle is dropped.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ pub(super) enum Taken {
 
 impl Shared {
     pub(super) fn states(&self) -> MutexGuard<'_, PartitionStates> {
-        lock(&self.states)
+        self.states.lock()
     }
 
     /// Runs a task until it or the fetcher ends.

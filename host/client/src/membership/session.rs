@@ -3,10 +3,10 @@
 //! The coordinator expels a member that sends no heartbeat for the session timeout, or that does not complete a rebalance
 //! within the rebalance timeout. Both times count from when a request was sent, because it was handled later.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::lock;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use verbatim_protocol::protocol::StrBytes;
 
@@ -30,7 +30,7 @@ impl Term {
     }
 
     fn end(&self) -> MutexGuard<'_, Instant> {
-        lock(&self.end)
+        self.end.lock()
     }
 
     fn extend(&self, until: Instant) {

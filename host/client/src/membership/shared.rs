@@ -1,15 +1,15 @@
 //! The state that a member's task shares with its interests and leases.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::ledger::{Ledger, Outlook, OwnershipState};
 use super::session::{Session, Term};
 use super::{Lease, Loan, Ownership};
 use crate::cluster::{ClusterError, Partition};
-use crate::lock;
 
 #[derive(Default)]
 pub(super) struct Shared {
@@ -32,7 +32,7 @@ pub(super) struct State {
 impl Shared {
     /// Changes the state, and tells the interests about the consequences.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let must_join = state.session.must_join();
         let result = change(&mut state);
         state.publish();
@@ -43,18 +43,18 @@ impl Shared {
     }
 
     pub(super) fn want(&self, partition: &Partition) -> watch::Receiver<OwnershipState> {
-        let news = self.state().ledger.want(partition);
+        let news = self.state.lock().ledger.want(partition);
         self.wake.notify_one();
         news
     }
 
     pub(super) fn withdraw(&self, partition: &Partition) {
-        self.state().ledger.withdraw(partition);
+        self.state.lock().ledger.withdraw(partition);
         self.wake.notify_one();
     }
 
     pub(super) fn give_back(&self, partition: &Partition) {
-        if self.state().ledger.give_back(partition) {
+        if self.state.lock().ledger.give_back(partition) {
             self.wake.notify_one();
         }
     }
@@ -75,10 +75,6 @@ impl Shared {
                 _ => Ownership::Pending,
             }
         })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use wasmtime::component::Component;
 
 use super::cache::Cache;
@@ -141,7 +142,7 @@ impl Engine {
 
     /// Returns the compiled module with this digest. Without a cache folder, it is reused as long as somebody holds it.
     pub(super) fn component(&self, module: &[u8], digest: Digest) -> Result<Arc<Component>, LoadError> {
-        let in_use = || self.shared.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        let in_use = || self.shared.in_use.lock();
         if let Some(component) = in_use().get(&digest).and_then(Weak::upgrade) {
             return Ok(component);
         }

@@ -1,8 +1,9 @@
 //! The judge that calls one module.
 
 use std::marker::PhantomData;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use parking_lot::Mutex;
 use verbatim_contract::{Description, Position, Replica};
 
 use super::rule::Rule;
@@ -44,18 +45,14 @@ impl<P: Partition> Instance<P> {
         }
     }
 
-    fn running(&self) -> MutexGuard<'_, Running> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn running_mut(&mut self) -> &mut Running {
-        self.running.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.running.get_mut()
     }
 
     /// Returns the largest size that the linear memory has had, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        match &*self.running() {
+        match &*self.running.lock() {
             Running::Admission(sandbox) => sandbox.memory_bytes(),
             Running::Rule(rule) => rule.memory_bytes(),
         }
@@ -71,7 +68,7 @@ impl<P: Partition> Instance<P> {
 
     fn ask(&mut self, call: Call, mut partition: Guarded<P>) -> Judged<Guarded<P>> {
         let is_watched = self.watching.applies_to(&mut partition);
-        let running = self.running.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.get_mut();
         let mut module = |call, partition: Guarded<P>| {
             let mut findings = Findings::default();
             let judged = match running {
@@ -107,21 +104,21 @@ impl<P: Partition> Judge<P> for Instance<P> {
     }
 
     fn refused_records(&self) -> Vec<RefusedRecord> {
-        match &*self.running() {
+        match &*self.running.lock() {
             Running::Admission(_) => Vec::new(),
             Running::Rule(rule) => rule.refused().to_vec(),
         }
     }
 
     fn trapped_on(&self) -> Option<i32> {
-        match &*self.running() {
+        match &*self.running.lock() {
             Running::Admission(_) => None,
             Running::Rule(rule) => rule.trapped_on(),
         }
     }
 
     fn awaited(&self) -> Option<Awaited> {
-        match &*self.running() {
+        match &*self.running.lock() {
             Running::Admission(_) => None,
             Running::Rule(rule) => rule.awaited().cloned(),
         }
@@ -137,7 +134,7 @@ impl<P: Partition> Judge<P> for Instance<P> {
 
     fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
         let keys = &without_mode(&self.description.name, keys)?;
-        Stack::take()?.run(|| match &*self.running() {
+        Stack::take()?.run(|| match &*self.running.lock() {
             Running::Admission(sandbox) => sandbox.check_configuration(keys),
             Running::Rule(rule) => rule.check_configuration(keys),
         })
@@ -163,3 +160,7 @@ const _: fn() = || {
     fn sendable<T: Send>() {}
     sendable::<Instance<crate::Memory>>();
 };
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl<P: Partition> UnwindSafe for Instance<P> {}
+impl<P: Partition> RefUnwindSafe for Instance<P> {}

@@ -1,8 +1,10 @@
 //! Counters of a generation. Each slot judge has its own counters, so counting needs no shared memory.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::labels::{FAILURE_LABELS, REASON_LABELS, failure_place, reason_place};
 use crate::{Denied, Failure, Plan};
@@ -176,7 +178,7 @@ impl Counters {
     }
 
     fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+        self.books.lock()
     }
 }
 

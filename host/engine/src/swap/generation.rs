@@ -1,9 +1,11 @@
 //! Generations: modules from the time at which they were put into service.
 
 use std::fmt;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::counters::{Counters, Counts};
 use super::evidence::{Evidence, RollbackReason};
@@ -120,7 +122,7 @@ impl Generation {
     /// Returns its verdicts on watched topics, and its reports.
     #[doc(hidden)]
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     /// Returns true if the module rewrites records.
@@ -139,7 +141,7 @@ impl Generation {
     }
 
     pub(super) fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.evidence.lock()
     }
 }
 

@@ -6,11 +6,13 @@
 mod compare;
 mod queue;
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use compare::{Difference, VerdictSummary};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 pub use queue::MAX_QUEUED_BYTES;
 use queue::{Case, Cases};
 pub(super) use queue::{Meter, Tap};
@@ -141,8 +143,7 @@ impl Shadow {
     /// Waits for the end of the run. Blocks the thread.
     #[must_use]
     pub fn wait(&self) -> ShadowReport {
-        let ended = self.run.ended.wait_while(self.run.report(), |report| report.end.is_none());
-        drop(ended.unwrap_or_else(PoisonError::into_inner));
+        self.run.ended.wait_while(&mut self.run.report(), |report| report.end.is_none());
         self.report()
     }
 
@@ -150,8 +151,9 @@ impl Shadow {
     #[must_use]
     pub fn wait_for(&self, patience: Duration) -> bool {
         let going_on = |report: &mut ShadowReport| report.end.is_none();
-        let waited = self.run.ended.wait_timeout_while(self.run.report(), patience, going_on);
-        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+        let mut report = self.run.report();
+        self.run.ended.wait_while_for(&mut report, going_on, patience);
+        report.end.is_some()
     }
 
     /// Asks the run to end, without waiting for it.
@@ -170,7 +172,7 @@ impl Shadow {
     /// module in service fails too, but no inconclusive ones.
     #[must_use]
     pub fn failures(&self) -> Option<(u64, Failure)> {
-        self.run.failures.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.run.failures.lock().clone()
     }
 }
 
@@ -182,7 +184,7 @@ impl Drop for Shadow {
 
 impl Run {
     fn report(&self) -> MutexGuard<'_, ShadowReport> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+        self.report.lock()
     }
 }
 
@@ -288,7 +290,7 @@ impl Work {
             Outcome::Inconclusive
         } else {
             if let Err(Denied::Failed(failure)) = &judged.verdict {
-                let mut failures = self.run.failures.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut failures = self.run.failures.lock();
                 let (count, _) = failures.get_or_insert_with(|| (0, failure.clone()));
                 *count = count.saturating_add(1);
             }
@@ -300,3 +302,7 @@ impl Work {
         self.run.report().add(outcome);
     }
 }
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl UnwindSafe for Shadow {}
+impl RefUnwindSafe for Shadow {}

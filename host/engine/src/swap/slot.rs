@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::{ArcSwap, Cache};
+use parking_lot::Mutex;
 
 use super::shadow::{Bound, Meter, Shadow, ShadowError, Tap};
 use super::{Cause, Generation, RollbackReason, SlotJudge, Stamp, Witness};
@@ -174,7 +175,7 @@ impl Slot {
     /// Returns the last [`MAX_HISTORY`] generations, oldest first. The last one is in service.
     #[must_use]
     pub fn history(&self) -> Vec<Arc<Generation>> {
-        self.lock().iter().cloned().collect()
+        self.shared.history.lock().iter().cloned().collect()
     }
 
     /// Creates a judge that always uses the generation in service. Each judging thread needs its own.
@@ -253,7 +254,7 @@ impl Slot {
     /// Starts recording live calls and returns the stamp of the generation that judges them. `None` if calls
     /// are already being recorded.
     pub(super) fn set_tap(&self, tap: &Arc<Tap>) -> Option<Stamp> {
-        let _locked = self.lock();
+        let _locked = self.shared.history.lock();
         let service = self.shared.service.load_full();
         if service.tap.is_some() {
             return None;
@@ -264,7 +265,7 @@ impl Slot {
 
     /// Removes the tap with this meter if it is still installed.
     pub(super) fn take_tap(&self, meter: &Arc<Meter>) {
-        let _locked = self.lock();
+        let _locked = self.shared.history.lock();
         let service = self.shared.service.load_full();
         if let Some(tap) = service.tap.as_ref().filter(|tap| Arc::ptr_eq(tap.meter(), meter)) {
             tap.close();
@@ -287,7 +288,7 @@ impl Slot {
     /// Replaces the generation in service. All changes use this function. `choose` receives the current state
     /// and returns the new module, if there is to be one.
     fn replace(&self, choose: impl FnOnce(&Service) -> Option<(Module, Cause)>) -> Option<Arc<Generation>> {
-        let mut history = self.lock();
+        let mut history = self.shared.history.lock();
         let service = self.shared.service.load_full();
         let (module, cause) = choose(&service)?;
         let from = Arc::clone(&service.generation);
@@ -315,11 +316,7 @@ impl Slot {
 
     /// Returns true if a remembered generation of this module was rolled back.
     fn was_rolled_back(&self, digest: Digest) -> bool {
-        self.lock().iter().any(|one| one.digest() == digest && one.rolled_back().is_some())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Generation>>> {
-        self.shared.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.history.lock().iter().any(|one| one.digest() == digest && one.rolled_back().is_some())
     }
 }
 

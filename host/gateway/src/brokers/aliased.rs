@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use verbatim_net::server::Protection;
-use verbatim_switch::Aliases;
+use verbatim_switch::{Aliases, Location};
 
-use super::{Brokers, Entrance, Slots, State, bind, slots};
-use crate::broker_ids;
-use crate::config::Role;
+use super::{Brokers, Entrance, State, bind, ids, slots};
+use crate::clusters::Role;
+use crate::clusters::table::Slots;
 
 impl Brokers {
     /// Lets the next assignment give a port to the alias of each running broker in this cluster.
@@ -23,21 +23,21 @@ impl Brokers {
         let state = self.state();
         state
             .id_of(entrance)
-            .is_some_and(|id| broker_ids::real(id).is_some() && !state.nodes.contains_key(&(home, id)))
+            .is_some_and(|id| ids::real(id).is_some() && !state.nodes.contains_key(&(home, id)))
     }
 
     /// Returns the id of a port or a name if no broker of this cluster is listed under it. Those of a cluster that is
     /// away are listed under their aliases.
-    pub(crate) fn former_id(&self, role: Role, is_away: bool, entrance: Entrance) -> Option<i32> {
+    pub(crate) fn former_id(&self, role: Role, location: Location, entrance: Entrance) -> Option<i32> {
         let state = self.state();
         let id = state.id_of(entrance)?;
-        let own = if is_away { broker_ids::real(id)? } else { id };
+        let own = if location == Location::Away { ids::real(id)? } else { id };
         (!state.nodes.contains_key(&(role, own))).then_some(id)
     }
 
     /// Returns the id of the broker that answers for an alias after the last wave, unless any broker does.
     pub(crate) fn behind_alias(&self, role: Role, alias: i32) -> Option<i32> {
-        broker_ids::real(alias).filter(|real| self.state().nodes.contains_key(&(role, *real)))
+        ids::real(alias).filter(|real| self.state().nodes.contains_key(&(role, *real)))
     }
 
     /// Finds out which addresses a first wave to this cluster would add, without opening a port.
@@ -49,7 +49,7 @@ impl Brokers {
             slots::assign(&state.slots, &Slots::new(), &ids).into_iter().filter(|(_, id)| ids.contains(id))
         {
             let host = self.host_of(id);
-            let real = broker_ids::real(id).unwrap_or(id);
+            let real = ids::real(id).unwrap_or(id);
             if state.nodes.keys().any(|(_, other)| *other == id) {
                 found.problems.push(format!(
                     "the alias {id} of broker {real} is the id of another broker; migrate without --wave"
@@ -82,6 +82,6 @@ impl Brokers {
 impl State {
     fn aliases(&self, role: Role) -> Vec<i32> {
         let running = self.nodes.iter().filter(|((its, _), node)| *its == role && node.is_running);
-        running.map(|((_, id), _)| broker_ids::alias(*id)).collect()
+        running.map(|((_, id), _)| ids::alias(*id)).collect()
     }
 }

@@ -1,9 +1,6 @@
 //! Numbers the brokers. The broker in slot n has the n-th port after the bootstrap port, at all gateways and after restarts.
 
-use std::collections::BTreeMap;
-
-/// The id of the broker in each slot.
-pub(crate) type Slots = BTreeMap<u16, i32>;
+use crate::clusters::table::Slots;
 
 const SLOTS_MAX: u16 = 1_000;
 

@@ -6,7 +6,7 @@ use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::Limits;
 use verbatim_protocol::{RequestBody, Response, messages, response};
 
-use crate::upstream::expected::Forwarded;
+use crate::upstream::forwarded::Forwarded;
 
 /// Adds the results for the topics that the broker has not seen.
 pub(super) fn with_withheld(request: &Forwarded<'_>, frame: Bytes) -> Result<Bytes, Closed> {

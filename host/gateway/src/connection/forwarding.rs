@@ -1,13 +1,14 @@
 //! The half of a connection that reads the client's requests.
 
-mod admission;
+mod at_gate;
 mod claiming;
 mod coordinating;
-mod former;
+pub(crate) mod fetch_session;
 mod greeting;
 mod joining;
 mod outdated;
 mod relearning;
+mod removed_brokers;
 mod routing;
 mod withholding;
 mod writes;
@@ -25,20 +26,22 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::fields::Shapes;
 use verbatim_protocol::shape::transactions::TXN_OFFSET_COMMIT;
 use verbatim_switch::mutant::Mutant;
-use verbatim_switch::{Client, Eras, Need, Pass, Stage, only_while};
+use verbatim_switch::{Client, Location, Need, Pass, Stage, only_while};
 
+use self::fetch_session::SessionTopics;
 use super::session::Session;
-use crate::api::{Api, Destination};
 use crate::brokers::{BrokerId, Entrance};
 use crate::clients::Listing;
-use crate::fetch_session::SessionTopics;
-use crate::needs::Needs;
+use crate::clients::needs::Needs;
+use crate::messages;
+use crate::messages::api::{self, Api, Destination};
 use crate::produce::Unforwarded;
 use crate::shared::Shared;
-use crate::translation::{self, logs, offers, resets, topic_ids};
-use crate::upstream::expected::{Expected, Forwarded, Queue, Searches, Unanswered};
+use crate::translation::{leader_epochs, offers, resets, topic_ids};
+use crate::upstream::expected::{Expected, Queue};
+use crate::upstream::forwarded::{Forwarded, Kind, Searches, Source, Unanswered};
 use crate::upstream::{NO_LEASE, framed};
-use crate::{api, misplaced};
+use crate::waves::misplaced;
 
 const CLIENT_ID_CHARS_MAX: usize = 128;
 
@@ -96,7 +99,7 @@ impl<'a> Forwarder<'a> {
             application: Arc::default(),
             noted_as: Arc::default(),
             watched_as: Arc::default(),
-            needs: Needs::new(&shared.switch.usage),
+            needs: Needs::new(&shared.clusters.switch.usage),
             unforwarded: Unforwarded::default(),
             fetching: None,
             fetched: SessionTopics::default(),
@@ -136,7 +139,7 @@ impl<'a> Forwarder<'a> {
         &mut self,
         Fetching { frame, pass, mut recall }: Fetching<'a>,
     ) -> Result<(), Closed> {
-        let gate = &self.shared.switch.gate;
+        let gate = &self.shared.clusters.switch.gate;
         let has_switched = async {
             tokio::select! {
                 biased;
@@ -163,8 +166,8 @@ impl<'a> Forwarder<'a> {
             self.listing.iter().for_each(Listing::mark_fragile);
         }
         let Frame { key, version, .. } = &frame;
-        let gate = &self.shared.switch.gate;
-        let translates = self.shared.translates();
+        let gate = &self.shared.clusters.switch.gate;
+        let translates = self.shared.clusters.translates();
         let is_offered = |api: &&Api| {
             api.versions.contains(version)
                 && (api.key != api::PRODUCE || *version >= ApiKey::Produce.api().min)
@@ -186,7 +189,7 @@ impl<'a> Forwarder<'a> {
         } else if self.requests.has_closed() {
             Ok(())
         } else if !translates && gate.stage() < Stage::Holding {
-            let sent = forwarded(api, &frame, gate.eras(), None);
+            let sent = Forwarded::new(api, &frame, gate.eras(), None);
             self.pass_on(&mut frame, sent).await
         } else if let Some(shapes) = api.shapes() {
             Box::pin(self.translate(api, frame, shapes)).await
@@ -203,16 +206,22 @@ impl<'a> Forwarder<'a> {
         match api.destination {
             Destination::Shares if is_away => {
                 drop(pass);
-                misplaced::delay(misplaced::share_consumer(self.shared, &self.application)).await
+                let misplaced = misplaced::share_consumer(&self.application);
+                Err(misplaced.delay(&self.shared.counters, &self.shared.problems).await)
             }
             Destination::ImmovableGroup => {
                 let response =
                     self.session.ask(&eras.rest, frame.bytes.clone(), false).await.map_err(upstream)?;
-                offers::note_immovable(&self.shared.switch.usage, &self.noted_as, &frame.bytes, &response);
+                offers::note_immovable(
+                    &self.shared.clusters.switch.usage,
+                    &self.noted_as,
+                    &frame.bytes,
+                    &response,
+                );
                 self.respond(whole(response)).await
             }
             _ => {
-                let sent = forwarded(api, &frame, eras, Some(pass));
+                let sent = Forwarded::new(api, &frame, eras, Some(pass));
                 self.pass_on(&mut frame, sent).await
             }
         }
@@ -226,18 +235,21 @@ impl<'a> Forwarder<'a> {
             return Err(Closed::because("its broker has left the cluster"));
         }
         sent.withheld = self.withhold(&sent, frame).await?;
-        if former::is_concerned(&sent)
+        let joined = if removed_brokers::is_concerned(&sent)
             && let Some(response) = Box::pin(self.answer_as_former(&sent, &frame.bytes)).await?
         {
-            sent.joined = Some(response);
+            Some(response)
         } else if sent.eras.away.is_some()
             && matches!(destination, Destination::Owners(_) | Destination::Coordinator | Destination::Both)
         {
-            sent.joined = Some(Box::pin(self.join(&sent, frame.bytes.clone())).await?);
+            Some(Box::pin(self.join(&sent, frame.bytes.clone())).await?)
         } else if self.must_convert(&sent) {
-            sent.joined = Some(Box::pin(self.ask_chosen(&sent, frame.bytes.clone())).await?);
-        }
-        if sent.joined.is_some() {
+            Some(Box::pin(self.ask_chosen(&sent, frame.bytes.clone())).await?)
+        } else {
+            None
+        };
+        if let Some(response) = joined {
+            sent.source = Source::Joined(response);
             return self.send_parts(Vec::<(_, Bytes)>::new(), sent).await;
         }
         match self.reroute(&mut sent, frame).await? {
@@ -259,7 +271,7 @@ impl<'a> Forwarder<'a> {
         self.watched_as = verbatim_engine::watch::client_name(&client.client_id, &client.host).into();
         self.application = client.application().into();
         self.session.client_id.clone_from(&client.client_id);
-        self.noted_as = self.shared.active().link.application_of(&client);
+        self.noted_as = self.shared.clusters.active().link.application_of(&client);
         self.needs.identify(&self.noted_as, &client.client_id);
         self.listing = Some(self.shared.clients.add(client, &self.session.client));
     }
@@ -272,7 +284,7 @@ impl<'a> Forwarder<'a> {
     ) -> Result<(), Closed> {
         let shared = self.shared;
         let own_id = resets::POSITIONING.contains(&api.key).then(|| client_id(&frame.bytes).into_owned());
-        let fetch = (api.key == api::FETCH && shared.target.is_some()).then(|| frame.bytes.clone());
+        let fetch = (api.key == api::FETCH && shared.clusters.target.is_some()).then(|| frame.bytes.clone());
         let mut request =
             shapes.request(frame.version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
         self.needs.note_settings(api.key, &request);
@@ -280,7 +292,7 @@ impl<'a> Forwarder<'a> {
         let may_create_topics = ticket.may_create_topics;
         let Some(pass) = self.admit(ticket).await? else { return Ok(()) };
         let eras = Arc::clone(&pass.eras);
-        logs::for_cluster(&eras, &mut request);
+        leader_epochs::for_cluster(&eras, &mut request);
         let principal = self.session.client.principal.name();
         let resuming = own_id.and_then(|id| eras.all().rev().find_map(|era| era.resuming(&id, principal)));
         let clusters = BTreeSet::from_iter(pass.subject.eras(&eras).map(|era| eras.is_away(era)));
@@ -292,17 +304,18 @@ impl<'a> Forwarder<'a> {
             let is_away = eras.is_away(self.session.chosen_era(&eras));
             self.fetched.end_if_outdated(&mut request, clusters.contains(&!is_away));
         } else if eras.away.is_none() {
-            topic_ids::for_cluster(shared, &eras, false, &mut request);
+            topic_ids::for_cluster(&shared.clusters.switch.directory, &eras, Location::Home, &mut request);
         }
-        let mut sent = forwarded(api, &frame, Arc::clone(&eras), Some(pass.clone()));
-        sent.may_create_topics = may_create_topics;
-        if api.key == api::LIST_OFFSETS {
-            sent.searches = Searches::of(&eras, &request);
-        }
+        let mut sent = Forwarded::new(api, &frame, Arc::clone(&eras), Some(pass.clone()));
+        sent.kind = match api.key {
+            api::METADATA => Kind::Metadata { may_create_topics },
+            api::LIST_OFFSETS => Kind::ListOffsets(Searches::of(&eras, &request)),
+            _ => Kind::Other,
+        };
         frame.bytes = request.into_frame();
         let Some(bytes) = fetch else { return self.pass_on(&mut frame, sent).await };
         let (recall, recalled) = oneshot::channel();
-        sent.recalled = Some(recalled);
+        sent.kind = Kind::Fetch { recalled };
         self.pass_on(&mut frame, sent).await?;
         self.fetching = Some(Box::new(Fetching { frame: Frame { bytes, ..frame }, pass, recall }));
         Ok(())
@@ -325,21 +338,23 @@ impl<'a> Forwarder<'a> {
     ) -> Result<(), Closed> {
         let shared = self.shared;
         let pass = sent.pass.clone().filter(|_| !sent.api.only_reads());
-        sent.brokers = parts.iter().map(|(node, _)| *node).collect();
+        if let Source::Brokers(brokers) = &mut sent.source {
+            brokers.extend(parts.iter().map(|(node, _)| *node));
+        }
         sent.application = Arc::clone(&self.noted_as);
-        for (role, _) in &sent.brokers {
-            self.require(*role, sent.api.key, sent.lowered.unwrap_or(sent.version), sent.pass.as_ref())?;
+        for ((role, _), _) in &parts {
+            self.require(*role, sent.api.key, sent.lowered().unwrap_or(sent.version), sent.pass.as_ref())?;
         }
 
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(parts.iter().map(|(_, frame)| frame.remaining()).sum());
         // A switch must know the result of each change, also if its client has gone.
-        let is_awaited = pass.is_some() && shared.translates() && !Mutant::DroppedWrites.is_active();
+        let is_awaited = pass.is_some() && shared.clusters.translates() && !Mutant::DroppedWrites.is_active();
         sent.unanswered = is_awaited.then(|| self.unanswered.clone());
-        let has_response = !sent.has_acks_0 || shared.translates();
+        let has_response = !sent.has_acks_0() || shared.clusters.translates();
         let expected =
             if has_response { Expected::Response(Box::new(sent)) } else { Expected::Ready(Bytes::new()) };
-        let is_allowed = || pass.as_ref().is_none_or(|pass| shared.switch.gate.honors(pass));
+        let is_allowed = || pass.as_ref().is_none_or(|pass| shared.clusters.switch.gate.honors(pass));
         only_while(is_allowed, self.session.send(parts, expected))
             .await
             .ok_or_else(|| Closed::because(NO_LEASE))?
@@ -347,37 +362,8 @@ impl<'a> Forwarder<'a> {
     }
 }
 
-fn forwarded<'a>(api: &'static Api, frame: &Frame<'a>, eras: Arc<Eras>, pass: Option<Pass>) -> Forwarded<'a> {
-    let Frame { version, correlation_id, .. } = *frame;
-    Forwarded {
-        api,
-        version,
-        lowered: None,
-        correlation_id,
-        brokers: Vec::new(),
-        is_rerouted: false,
-        detour: None,
-        recalled: None,
-        refused: None,
-        withheld: None,
-        joined: None,
-        searches: Searches::default(),
-        written: Default::default(),
-        first_batches: Vec::new(),
-        sequences: Default::default(),
-        enlarged: Default::default(),
-        eras,
-        application: Arc::default(),
-        pass,
-        unanswered: None,
-        producer: None,
-        has_acks_0: false,
-        may_create_topics: false,
-    }
-}
-
 fn client_id(frame: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(translation::split_header(frame).unwrap_or_default().0)
+    String::from_utf8_lossy(messages::split_header(frame).unwrap_or_default().0)
 }
 
 fn whole(response: Bytes) -> Bytes {

@@ -1,5 +1,7 @@
 //! The half of a connection that reads the broker's responses.
 
+mod noting;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
@@ -16,24 +18,24 @@ use verbatim_protocol::messages::{
     DescribeConfigsRequest, DescribeQuorumRequest, FetchRequest, MetadataRequest, ProduceRequest,
 };
 use verbatim_protocol::shape::addresses;
-use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::{ApiKey, response};
-use verbatim_switch::Operation;
+use verbatim_switch::{Location, Operation};
 
 use super::editing::{edited, raised, with_withheld};
-use super::hidden;
-use crate::api::Destination;
+use super::{hidden_addresses, parts};
 use crate::brokers::BrokerId;
-use crate::config::Role;
+use crate::clients::throttling::Throttling;
+use crate::clients::uses::{self, FetchSession};
+use crate::clusters::Role;
+use crate::messages;
+use crate::messages::api::{self, Destination};
 use crate::produce::Turns;
 use crate::shared::Shared;
-use crate::throttling::Throttling;
-use crate::translation::aliases;
 use crate::translation::pieces::FetchPieces;
-use crate::translation::uses::{self, FetchSession};
-use crate::upstream::expected::{Expected, Forwarded};
+use crate::translation::{aliases, former_brokers, leader_epochs};
+use crate::upstream::expected::Expected;
+use crate::upstream::forwarded::{Forwarded, Kind, Source, Write};
 use crate::upstream::{NO_LEASE, framed};
-use crate::{api, ends, field, internal_topics, needs, outcomes, parts, translation};
 
 /// The most that a connection holds of a response to Fetch, or of another one that it need not change.
 const PIECE_BYTES: usize = 256 << 10;
@@ -68,7 +70,7 @@ pub(super) async fn respond<'a>(
         current: (Role::Bootstrap, -1),
         turns: Turns::default(),
         fetched: FetchSession::default(),
-        throttling: Throttling::new(&shared.switch.usage),
+        throttling: Throttling::new(&shared.clusters.switch.usage),
         has_refused: false,
     };
     // Watch for a closed broker connection only after a response to the client. A broker closes it after a refused
@@ -136,14 +138,14 @@ impl<'a> Responder<'a> {
 
     /// Waits for the response to a fetch, unless a switch comes first. The connections to the former cluster are useless then.
     async fn is_recalled(&mut self, request: &mut Forwarded<'a>) -> bool {
-        let Some(mut recalled) = request.recalled.take() else { return false };
+        let Kind::Fetch { recalled } = &mut request.kind else { return false };
         let is_recalled = tokio::select! {
             biased;
             () = self.until_readable() => {
                 recalled.close();
                 recalled.try_recv().is_ok()
             }
-            result = &mut recalled => result.is_ok(),
+            result = &mut *recalled => result.is_ok(),
         };
         if is_recalled {
             self.brokers.clear();
@@ -155,19 +157,26 @@ impl<'a> Responder<'a> {
     async fn joined(
         &mut self,
         request: &Forwarded<'a>,
+        brokers: &[BrokerId],
         mut length: usize,
     ) -> Result<(Bytes, Vec<Reserved<'a>>), Closed> {
         let mut frames = Vec::new();
         let mut reserved = Vec::new();
-        let mut others = request.brokers.iter().skip(1);
+        let mut others = brokers.iter().skip(1);
         loop {
             reserved.push(self.client.reserve(length).await?);
             let frame = self.whole(length).await?;
             check_order(request, &frame)?;
-            let frame = raised::<ProduceRequest>(request, request.lowered, frame)?;
-            let frame = aliases::for_client(self.shared, request, self.current.0, frame)
-                .map_err(|error| malformed(request, error))?;
-            if request.brokers.len() == 1 {
+            let frame = raised::<ProduceRequest>(request, request.lowered(), frame)?;
+            let frame = aliases::for_client(
+                &self.shared.clusters,
+                &self.shared.brokers,
+                request,
+                self.current.0,
+                frame,
+            )
+            .map_err(|error| malformed(request, error))?;
+            if brokers.len() == 1 {
                 return Ok((frame, reserved));
             }
             frames.push(frame);
@@ -181,51 +190,60 @@ impl<'a> Responder<'a> {
 
     /// Returns true if a switch may have gone on without this gateway. Only the response to a read may pass then.
     fn is_late(&self, request: &Forwarded<'a>) -> Result<bool, Closed> {
-        let is_late = request.pass.as_ref().is_some_and(|pass| !self.shared.switch.gate.honors(pass));
+        let is_late =
+            request.pass.as_ref().is_some_and(|pass| !self.shared.clusters.switch.gate.honors(pass));
         if is_late && !request.api.only_reads() { Err(Closed::because(NO_LEASE)) } else { Ok(is_late) }
     }
 
     async fn pass_on(&mut self, request: &Forwarded<'a>) -> Result<(), Closed> {
-        let Some(first) = request.brokers.first() else {
-            let joined = request.joined.clone().unwrap_or_default();
-            self.shared.counters.response_bytes.add(joined.len() + LENGTH_BYTES);
-            return self.pass_on_whole(request, joined).await;
+        let brokers = match &request.source {
+            Source::Brokers(brokers) => brokers,
+            Source::Joined(response) => {
+                self.shared.counters.response_bytes.add(response.len() + LENGTH_BYTES);
+                return self.pass_on_whole(request, response.clone()).await;
+            }
         };
+        let first = brokers.first().ok_or_else(|| Closed::because("no broker has got its request"))?;
         if let Some(pass) = request.pass.as_ref().filter(|_| !request.api.only_reads()) {
             self.throttling.note_change(&request.application, pass.admitted);
         }
         let length = self.length(*first).await?;
         let key = request.api.key;
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
-        let translated = request.api.shapes().filter(|_| self.shared.translates());
+        let translated = request.api.shapes().filter(|_| self.shared.clusters.translates());
         // The broker has chosen the records before it sends the length, so a later switch does not concern them.
         let is_in_time = !self.is_late(request)?;
-        let is_large_fetch = key == api::FETCH && length > PIECE_BYTES && request.brokers.len() == 1;
+        let is_large_fetch = key == api::FETCH && length > PIECE_BYTES && brokers.len() == 1;
         if addresses::shape(key, request.version).is_none()
             && (translated.is_none() || is_large_fetch && is_in_time)
-            && !request.is_judged()
+            && !request.write().is_some_and(Write::is_judged)
             && request.withheld.is_none()
             && !matches!(key, api::DESCRIBE_CONFIGS | api::DESCRIBE_QUORUM)
         {
             let era = Some(request.eras.of_epochs("")).filter(|_| !request.eras.are_several());
             let pieces = translated
-                .map(|shapes| FetchPieces::new(shapes, request.version, era, self.is_from_away(request)));
+                .map(|shapes| FetchPieces::new(shapes, request.version, era, self.location(request)));
             return self.stream(request, length, pieces).await;
         }
-        let (frame, _reserved) = self.joined(request, length).await?;
+        let (frame, _reserved) = self.joined(request, brokers, length).await?;
         self.pass_on_whole(request, frame).await
     }
 
-    fn is_from_away(&self, request: &Forwarded<'a>) -> bool {
-        self.current.0 != self.shared.side(&request.eras.rest).role
+    /// Returns the cluster whose response is being read.
+    fn location(&self, request: &Forwarded<'a>) -> Location {
+        if self.current.0 == self.shared.clusters.side(&request.eras.rest).role {
+            Location::Home
+        } else {
+            Location::Away
+        }
     }
 
     async fn pass_on_whole(&mut self, request: &Forwarded<'a>, mut frame: Bytes) -> Result<(), Closed> {
         let is_late = self.is_late(request)?;
-        let translated = request.api.shapes().filter(|_| self.shared.translates());
+        let translated = request.api.shapes().filter(|_| self.shared.clusters.translates());
         let changing = translated.and(ApiKey::from_number(request.api.key));
         for topic in changing.map(|key| uses::changed(key, request.version, &frame)).unwrap_or_default() {
-            self.shared.switch.usage.note_access(&request.application, Operation::Write, &topic);
+            self.shared.clusters.switch.usage.note_access(&request.application, Operation::Write, &topic);
         }
         if let Some(shapes) = translated {
             let mut response = shapes.response(request.version, frame).map_err(Closed::because)?;
@@ -233,60 +251,29 @@ impl<'a> Responder<'a> {
                 && request.eras.away.is_some()
             {
                 response = items.filtered(&response, |item| {
-                    self.shared.is_away(&request.eras, item) == self.is_from_away(request)
+                    self.shared.owner(&request.eras, item) == self.location(request)
                 });
             }
             self.note(request, &response);
-            if !request.searches.is_empty() {
-                Box::pin(request.searches.correct(&self.shared.switch, &request.eras, &mut response)).await;
+            if let Kind::ListOffsets(searches) = &request.kind
+                && !searches.is_empty()
+            {
+                Box::pin(searches.correct(&self.shared.clusters.switch, &request.eras, &mut response)).await;
             }
-            if request.has_acks_0 {
+            if request.has_acks_0() {
                 // Like a broker, close the connection, so that a producer with `acks=0` refreshes its metadata.
-                if translation::errors(&response).any(|code| code != 0) {
+                if messages::errors(&response).any(|code| code != 0) {
                     self.give_up(Closed::because("a write with acks=0 has failed"));
                 }
                 return Ok(());
             }
-            translation::logs::for_client(&request.eras, request.api.key, &mut response);
+            leader_epochs::for_client(&request.eras, request.api.key, &mut response);
             frame = response.into_frame();
         }
         let frame = with_withheld(request, self.edit(request, frame, is_late)?)?;
 
         self.write(framed(frame)).await;
         Ok(())
-    }
-
-    /// Notes what a translated response tells about the topics in use, their ends and their leaders, and about its application.
-    fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
-        // Only a fail-over needs the ends, and only a hold the throttle times. Both need a second cluster.
-        if self.shared.target.is_some() {
-            ends::note(&request.eras, request.api.key, response, &request.written);
-            // The brokers of a joined response have other connections.
-            if request.joined.is_none() {
-                self.throttling.note_response(response.number(field::THROTTLE_TIME_MS).unwrap_or(0));
-            }
-        }
-        let shared = self.shared;
-        let usage = &self.shared.switch.usage;
-        match ApiKey::from_number(request.api.key) {
-            Some(ApiKey::Produce) => {
-                translation::producers::note_stored(shared, &request.first_batches, response);
-                uses::note_write(usage, request, response)
-            }
-            Some(ApiKey::Fetch) => {
-                self.fetched.note(usage, &request.application, response);
-                internal_topics::note_fetch(shared, request);
-            }
-            Some(ApiKey::Metadata) if request.may_create_topics => {
-                needs::note_created(usage, &request.application, response)
-            }
-            _ => {}
-        }
-        self.has_refused |= request.refused.as_ref().is_some_and(|(refused, _)| refused.has_final());
-        outcomes::note_forwarded(shared, request, response, self.has_refused);
-        if request.is_rerouted {
-            translation::logs::note_elections(&request.eras, response);
-        }
     }
 
     async fn write(&mut self, bytes: impl Buf) {
@@ -304,25 +291,33 @@ impl<'a> Responder<'a> {
 
     /// Makes the changes for which a response must be decoded.
     fn edit(&mut self, request: &Forwarded<'a>, frame: Bytes, is_late: bool) -> Result<Bytes, Closed> {
+        let Shared { clusters, brokers, problems, .. } = self.shared;
+        if let Some(write) = request.write().filter(|write| write.is_judged()) {
+            return edited::<ProduceRequest>(request, frame, |response| {
+                write.enlarged.explain(clusters, problems, &request.eras, response);
+                write.refused.iter().for_each(|(refused, _)| refused.restore(response));
+                self.turns.apply(&write.sequences, response);
+            });
+        }
         match ApiKey::from_number(request.api.key) {
-            _ if request.is_judged() => edited::<ProduceRequest>(request, frame, |response| {
-                request.enlarged.explain(self.shared, &request.eras, response);
-                request.refused.iter().for_each(|(refused, _)| refused.restore(response));
-                self.turns.apply(&request.sequences, response);
-            }),
             Some(ApiKey::Fetch) if is_late => {
-                edited::<FetchRequest>(request, frame, translation::logs::remove_records)
+                edited::<FetchRequest>(request, frame, leader_epochs::remove_records)
             }
-            Some(ApiKey::Metadata) if translation::brokers::has_former(&request.eras) => {
+            Some(ApiKey::Metadata) if former_brokers::has_former(&request.eras) => {
                 edited::<MetadataRequest>(request, frame, |response| {
-                    translation::brokers::add_former(self.shared, &request.eras, response)
+                    former_brokers::add_former(
+                        brokers,
+                        clusters.side(&request.eras.rest).role,
+                        &request.eras,
+                        response,
+                    )
                 })
             }
             Some(ApiKey::DescribeConfigs) => {
-                edited::<DescribeConfigsRequest>(request, frame, hidden::configs)
+                edited::<DescribeConfigsRequest>(request, frame, hidden_addresses::configs)
             }
             Some(ApiKey::DescribeQuorum) => {
-                edited::<DescribeQuorumRequest>(request, frame, hidden::controllers)
+                edited::<DescribeQuorumRequest>(request, frame, hidden_addresses::controllers)
             }
             _ => Ok(frame),
         }

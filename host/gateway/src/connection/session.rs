@@ -17,12 +17,11 @@ use verbatim_net::server::relay::{Closed, Identity};
 use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_switch::{Era, Eras};
 
-use crate::arrivals::Booking;
 use crate::brokers::{BrokerId, Entrance};
-use crate::config::Role;
-use crate::detours;
+use crate::clusters::{Role, Side};
+use crate::produce::detours;
 use crate::shared::Shared;
-use crate::side::Side;
+use crate::switching::arrivals::Booking;
 use crate::upstream::expected::{Expected, Queue};
 use crate::upstream::pool::{IDLE_MAX, Pool};
 use crate::upstream::{Upstream, closed};
@@ -70,12 +69,12 @@ impl<'a> Session<'a> {
             queue,
             client: Arc::new(client),
             client_id: String::new(),
-            opened_after: shared.switch.gate.eras().latest(),
+            opened_after: shared.clusters.switch.gate.eras().latest(),
             greeting: None,
             chosen: BTreeMap::new(),
             pools: BTreeMap::new(),
             aside: None,
-            switches: shared.switch.gate.eras().latest(),
+            switches: shared.clusters.switch.gate.eras().latest(),
             patience: detours::PATIENCE,
             needs_substitute: true,
             has_had_substitute: false,
@@ -85,17 +84,18 @@ impl<'a> Session<'a> {
 
     /// Returns an era at the cluster of the broker that the client has asked for.
     pub(super) fn chosen_era<'e>(&self, eras: &'e Eras) -> &'e Arc<Era> {
-        let is_alias = |_: &_| self.shared.brokers.is_alias(self.shared.side(&eras.rest).role, self.entrance);
+        let is_alias =
+            |_: &_| self.shared.brokers.is_alias(self.shared.clusters.side(&eras.rest).role, self.entrance);
         eras.any_away().filter(is_alias).unwrap_or(&eras.rest)
     }
 
     fn is_chosen(&self, era: &Era) -> bool {
-        Arc::ptr_eq(&self.chosen_era(&self.shared.switch.gate.eras()).link, &era.link)
+        Arc::ptr_eq(&self.chosen_era(&self.shared.clusters.switch.gate.eras()).link, &era.link)
     }
 
     async fn ask_versions(&mut self, era: &Era) -> Result<ApiVersionsResponse, Closed> {
         self.follow(era).await;
-        let side = self.shared.side(era);
+        let side = self.shared.clusters.side(era);
         let mut problem = NO_BROKER.to_owned();
         for broker in self.candidates(era) {
             match side.versions.of(&side.cluster, broker.id).await {
@@ -111,7 +111,7 @@ impl<'a> Session<'a> {
 
     async fn log_in_at(&mut self, era: &Era) -> Result<(), ClientError> {
         self.follow(era).await;
-        if let Some(other) = self.shared.other_side(era)
+        if let Some(other) = self.shared.clusters.other_side(era)
             && let Ok(security) = self.security(other)
             && let Some(pool) = self.pools.get_mut(&other.role)
         {
@@ -122,7 +122,7 @@ impl<'a> Session<'a> {
     }
 
     pub(super) async fn upstream(&mut self, era: &Era) -> Result<&mut Pool<'a>, ClientError> {
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         self.follow(era).await;
         if !self.pools.contains_key(&role) {
             let connected = Box::pin(self.connect(era)).await;
@@ -137,7 +137,7 @@ impl<'a> Session<'a> {
 
     /// Returns the broker that gets this client's requests for a cluster, unless they are rerouted.
     pub(super) async fn broker(&mut self, era: &Era) -> Result<BrokerId, ClientError> {
-        Ok((self.shared.side(era).role, self.upstream(era).await?.home.id))
+        Ok((self.shared.clusters.side(era).role, self.upstream(era).await?.home.id))
     }
 
     /// Forwards the parts of a request.
@@ -162,7 +162,7 @@ impl<'a> Session<'a> {
             self.patience = detours::PATIENCE;
             // Keep the connections if some topics have not moved: writes on a new connection could overtake earlier
             // ones.
-            let home = self.shared.side(&eras.rest).role;
+            let home = self.shared.clusters.side(&eras.rest).role;
             let keeps_names = eras.are_several();
             self.retire(|role| !keeps_names || eras.away.is_none() && role != home).await;
         }
@@ -188,7 +188,7 @@ impl<'a> Session<'a> {
     /// Closes the connections to a substitute once the port's own broker is available.
     async fn follow(&mut self, era: &Era) {
         let brokers = &self.shared.brokers;
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         let is_replaced = |chosen: &Broker| {
             brokers.behind(role, self.entrance).is_some_and(|own| own.id != chosen.id)
                 && !brokers.has_left(role, self.entrance)
@@ -204,7 +204,7 @@ impl<'a> Session<'a> {
     /// Returns the brokers that may serve the client, in the order in which to try them.
     fn candidates(&mut self, era: &Era) -> Vec<Broker> {
         let brokers = &self.shared.brokers;
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         let own = brokers.behind(role, self.entrance);
         if let Some(chosen) = self.chosen.get(&role) {
             return vec![chosen.clone()];
@@ -230,49 +230,49 @@ impl<'a> Session<'a> {
     /// Returns true if the client's broker is the first of several running ones.
     pub(super) fn is_for_first_of_several(&self, era: &Era) -> bool {
         let brokers = &self.shared.brokers;
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         let running = Vec::from_iter(brokers.status(role).into_iter().filter(|one| one.is_running));
         matches!((&*running, brokers.behind(role, self.entrance)), ([first, _, ..], Some(own)) if first.id == own.id)
     }
 
     /// Lets later connections to its port fail. Only that makes franz-go keep its writes for a partition without a leader.
     pub(super) fn end_substitution(&self, era: &Era) {
-        self.shared.brokers.forbid_substitute(self.shared.side(era).role, self.entrance);
+        self.shared.brokers.forbid_substitute(self.shared.clusters.side(era).role, self.entrance);
     }
 
     /// Returns true if the broker of its port has left this cluster, rather than belonging to the other one.
     pub(super) fn has_lost_its_broker(&self, era: &Era) -> bool {
         let brokers = &self.shared.brokers;
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         brokers.has_left(role, self.entrance)
             && (self.switches == 0 || brokers.behind(role, self.entrance).is_some())
     }
 
     /// Shows the result of a login on the status page.
     fn reported<T>(&self, era: &Era, connected: Result<T, ClientError>) -> Result<T, ClientError> {
-        let Shared { counters, refusals, problems, .. } = self.shared;
-        let logins = &self.shared.side(era).logins;
+        let Shared { authentication, counters, problems, .. } = self.shared;
+        let logins = authentication.at(self.shared.clusters.side(era).role);
         let user = self.client.principal.name();
         match &connected {
             Ok(_) => {
                 logins.note_success(user);
-                refusals.end(user, self.host);
+                authentication.refused.end(user, self.host);
             }
             Err(denied @ ClientError::Denied { .. }) => {
                 counters.failed_logins.add(1);
                 counters
                     .missing_logins
                     .add((!logins.has(user) && logins.of(user, Some(&self.client)).is_err()).into());
-                refusals.add(Some(user), self.host, &denied.to_string());
+                authentication.refused.add(Some(user), self.host, &denied.to_string());
             }
             Err(_) => return connected,
         }
-        crate::outcomes::note_login(self.shared, user, &self.client_id, era, connected.is_ok());
+        self.shared.outcomes().note_login(user, &self.client_id, era, connected.is_ok());
         let remedy = format!(
             "Put client properties that the cluster accepts into its file in the folder --{}.",
             logins.option("logins")
         );
-        let place = if self.shared.switch.gate.eras().is_away(era) { " in moved waves" } else { "" };
+        let place = if self.shared.clusters.switch.gate.eras().is_away(era) { " in moved waves" } else { "" };
         problems.set(&format!("client {}{place}", self.client.principal), connected.as_ref().err(), &remedy);
         connected
     }
@@ -283,12 +283,12 @@ impl<'a> Session<'a> {
             problem: format!("{principal} has no login at the cluster"),
             remedy,
         };
-        side.logins.of(principal.name(), Some(&self.client)).map_err(denied)
+        self.shared.authentication.at(side.role).of(principal.name(), Some(&self.client)).map_err(denied)
     }
 
     async fn connect(&mut self, era: &Era) -> Result<(), ClientError> {
-        let role = self.shared.side(era).role;
-        let security = self.security(self.shared.side(era))?;
+        let role = self.shared.clusters.side(era).role;
+        let security = self.security(self.shared.clusters.side(era))?;
         if let Some(pool) = self.pools.get_mut(&role) {
             pool.set_security(security);
             return Ok(());

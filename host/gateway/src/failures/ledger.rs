@@ -12,8 +12,8 @@ use verbatim_switch::{OpenRequest, Resource};
 
 use super::causes::{Cause, Kind};
 use super::responses::Outcome;
-use crate::api::{self, Api, Destination};
-use crate::config::Role;
+use crate::clusters::Role;
+use crate::messages::api::{self, Api, Destination};
 
 const APPLICATIONS_MAX: usize = 1_000;
 const ENTRIES_MAX: usize = 32;
@@ -51,7 +51,7 @@ pub(crate) struct Goal {
 
 /// Refusals with the same goal and cause, with the details of the first one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct RefusedRequest {
     pub(crate) application: String,
     pub(crate) goal: Goal,
     pub(crate) cause: Cause,
@@ -62,7 +62,7 @@ pub(crate) struct Refused {
 
 #[derive(Debug)]
 struct Entry {
-    refused: Refused,
+    refused: RefusedRequest,
     /// The only partition that counts for a passing error. The others may have healthy leaders.
     partition: Option<i32>,
     first: Instant,
@@ -90,7 +90,7 @@ impl Goal {
     }
 }
 
-impl Refused {
+impl RefusedRequest {
     pub(crate) const fn is_of_transaction(&self) -> bool {
         matches!(self.subject, Some((Resource::TransactionalId, _)))
     }
@@ -134,7 +134,7 @@ impl Entry {
     }
 
     fn open_request(&self) -> Option<OpenRequest> {
-        let Refused { application, goal, .. } = &self.refused;
+        let RefusedRequest { application, goal, .. } = &self.refused;
         Some(OpenRequest {
             application: application.clone(),
             api: goal.api,
@@ -199,7 +199,7 @@ impl Ledger {
             return;
         }
         let subject = outcome.subject.filter(|(_, name)| name.len() <= NAME_BYTES_MAX);
-        let refused = Refused {
+        let refused = RefusedRequest {
             application: application.to_owned(),
             goal: Goal { api: purpose(api), name: name.map(str::to_owned), place },
             cause,
@@ -221,14 +221,14 @@ impl Ledger {
     }
 
     /// Forgets what is outdated, and returns the refusals that need a judgment.
-    pub(crate) fn due(&mut self, now: Instant) -> Vec<Refused> {
+    pub(crate) fn due(&mut self, now: Instant) -> Vec<RefusedRequest> {
         self.retain(|entry| !entry.is_outdated(now));
         let due = self.all().filter(|entry| !entry.is_failure && entry.is_established(now));
         due.map(|entry| entry.refused.clone()).collect()
     }
 
     /// Makes refusals a failure, or forgets them.
-    pub(crate) fn judge(&mut self, refused: &Refused, is_failure: bool) {
+    pub(crate) fn judge(&mut self, refused: &RefusedRequest, is_failure: bool) {
         let Some(entries) = self.entries.get_mut(&refused.application) else { return };
         entries.retain_mut(|entry| {
             let is_meant = entry.refused == *refused;
@@ -238,7 +238,7 @@ impl Ledger {
     }
 
     /// Returns the present failures.
-    pub(crate) fn failing(&self, now: Instant) -> Vec<Refused> {
+    pub(crate) fn failing(&self, now: Instant) -> Vec<RefusedRequest> {
         let failing = self.all().filter(|entry| entry.is_failing(now));
         failing.map(|entry| entry.refused.clone()).collect()
     }

@@ -5,8 +5,8 @@ use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::Resource;
 
 use super::causes::Cause;
-use crate::api::{self, Api, Destination};
-use crate::field;
+use crate::messages::api::{self, Api, Destination};
+use crate::messages::field;
 
 type Subject<'a> = Option<(Resource, &'a str)>;
 

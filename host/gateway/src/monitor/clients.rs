@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use verbatim_monitor::Listed;
-use verbatim_switch::Peer;
+use verbatim_switch::{Participant, Peer};
 
-use crate::shared::Shared;
+use crate::clients::Clients;
 
 const LISTED_MAX: usize = 2_000;
 
 /// Returns the gateways, this one first, and their clients.
-pub(super) fn shown(shared: &Shared) -> (Vec<Value>, Listed<Value>) {
-    let own = Peer { address: shared.address.clone(), clients: shared.clients.all(), omitted_clients: 0 };
-    let all = Vec::from_iter([own].into_iter().chain(shared.switch.peers()));
+pub(super) fn shown(switch: &Participant, connected: &Clients) -> (Vec<Value>, Listed<Value>) {
+    let own = Peer { address: switch.address().to_owned(), clients: connected.all(), omitted_clients: 0 };
+    let all = Vec::from_iter([own].into_iter().chain(switch.peers()));
     let mut clients = BTreeMap::<_, Vec<_>>::new();
     for gateway in &all {
         gateway.clients.iter().for_each(|client| clients.entry(client).or_default().push(&gateway.address));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use verbatim_monitor::{Family, Kind, MetricsWriter};
 use verbatim_switch::Stage;
 
-use crate::config::Role;
+use crate::clusters::Role;
 use crate::shared::Shared;
 
 const CONNECTIONS: Family = Family {
@@ -178,14 +178,14 @@ pub(super) fn write_traffic(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt
         &BROKERS,
         shared
             .brokers
-            .status(shared.active().role)
+            .status(shared.clusters.active().role)
             .iter()
             .filter(|broker| broker.is_running)
             .count()
             .try_into()
             .ok(),
     )?;
-    out.one(&LEASE, Some(shared.switch.gate.lease_left().as_secs()))?;
+    out.one(&LEASE, Some(shared.clusters.switch.gate.lease_left().as_secs()))?;
     out.one(&CLIENTS, shared.clients.count().try_into().ok())?;
     // Without a series at 0, a rate would miss the first refusals.
     let rules = shared.rules.borrow().clone();
@@ -202,24 +202,24 @@ pub(super) fn write_logins(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt:
     out.one(&FAILED_LOGINS, Some(shared.counters.failed_logins.get()))?;
     out.one(&MISSING_LOGINS, Some(shared.counters.missing_logins.get()))?;
     out.family(&CERTIFICATE_END, |series| {
-        shared.certificates().iter().try_for_each(|one| {
+        shared.authentication.certificates().iter().try_for_each(|one| {
             series.number(&[&one.option, &one.user], one.validity.end.try_into().unwrap_or(0))
         })
     })
 }
 
 pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    let gate = &shared.switch.gate;
-    let holds = shared.switch.holds();
+    let gate = &shared.clusters.switch.gate;
+    let holds = shared.clusters.switch.holds();
     let era = gate.era();
     let stage = gate.stage();
     out.family(&STAGE, |series| {
         Stage::ALL.into_iter().try_for_each(|one| series.number(&[one.name()], (one == stage).into()))
     })?;
     out.family(&SERVES, |series| {
-        shared.sides().try_for_each(|side| {
+        shared.clusters.sides().try_for_each(|side| {
             let option = if side.role == Role::Target { "target" } else { "bootstrap-server" };
-            series.number(&[option, &side.address()], (side.role == shared.side(&era).role).into())
+            series.number(&[option, &side.address()], (side.role == shared.clusters.side(&era).role).into())
         })
     })?;
     out.one(&SWITCHES, Some(gate.eras().latest().into()))?;
@@ -232,14 +232,14 @@ pub(super) fn write_switches(shared: &Shared, out: &mut MetricsWriter<'_>) -> fm
 }
 
 pub(super) fn write_waves(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    out.one(&WAVES, shared.switch.gate.eras().waves_away().try_into().ok())?;
+    out.one(&WAVES, shared.clusters.switch.gate.eras().waves_away().try_into().ok())?;
     out.family(&COPY_LAG, |series| series.time(&[], Duration::ZERO))?;
     out.one(&UNSUPPLIED, Some(0))?;
     out.one(&MISPLACED, Some(shared.counters.misplaced.get()))
 }
 
 pub(super) fn write_failures(shared: &Shared, out: &mut MetricsWriter<'_>) -> fmt::Result {
-    let failures = shared.switch.failures().failures;
+    let failures = shared.clusters.switch.failures().failures;
     let each =
         failures.iter().flat_map(|one| one.causes.iter().map(|cause| [&*one.application, &*cause.error]));
     out.family(&FAILING, |series| {

@@ -10,7 +10,9 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::{ProduceRequest, ProduceResponse};
 use verbatim_switch::Eras;
 
-use crate::shared::Shared;
+use super::Judge;
+use crate::clusters::Clusters;
+use crate::reports::Problems;
 
 /// The batches of a request that modules have made larger.
 #[derive(Default)]
@@ -30,12 +32,12 @@ impl Enlarged {
     /// Compresses the batches that exceed the limit of their topic, or all of them if it is unknown.
     pub(super) async fn fit(
         &mut self,
-        shared: &Shared,
+        Judge { admission, clusters, problems, .. }: Judge<'_>,
         eras: &Eras,
         request: &mut ProduceRequest,
     ) -> Result<(), String> {
-        let owner = |topic: &str| shared.side(eras.of_topic(topic));
-        for side in Vec::from_iter(shared.sides()) {
+        let owner = |topic: &str| clusters.side(eras.of_topic(topic));
+        for side in Vec::from_iter(clusters.sides()) {
             let own = Vec::from_iter(
                 self.0
                     .keys()
@@ -55,11 +57,11 @@ impl Enlarged {
                     // The broker would refuse it without any module too.
                     self.0.remove(&partition);
                 } else if limit.is_none_or(|limit| growth.len > limit) {
-                    let batch = shared.admission.run(move |_| smaller(&batch).unwrap_or(batch)).await?;
+                    let batch = admission.run(move |_| smaller(&batch).unwrap_or(batch)).await?;
                     growth.len = batch.len();
                     data.records = Some(batch);
                     if request.acks == 0 && limit.is_some_and(|limit| growth.len > limit) {
-                        growth.report(shared, &partition.topic);
+                        growth.report(problems, &partition.topic);
                     }
                 }
             }
@@ -68,7 +70,13 @@ impl Enlarged {
     }
 
     /// Adds the cause to the broker's refusals of these batches.
-    pub(crate) fn explain(&self, shared: &Shared, eras: &Eras, response: &mut ProduceResponse) {
+    pub(crate) fn explain(
+        &self,
+        clusters: &Clusters,
+        problems: &Problems,
+        eras: &Eras,
+        response: &mut ProduceResponse,
+    ) {
         let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge].map(ErrorCode::number);
         for topic in &mut response.responses {
             for result in
@@ -76,8 +84,8 @@ impl Enlarged {
             {
                 let partition = Partition { topic: topic.name.to_string(), index: result.index };
                 let Some(growth) = self.0.get(&partition) else { continue };
-                shared.side(eras.of_topic(&partition.topic)).size_limits.forget(&partition.topic);
-                result.error_message = Some(growth.report(shared, &partition.topic).into());
+                clusters.side(eras.of_topic(&partition.topic)).size_limits.forget(&partition.topic);
+                result.error_message = Some(growth.report(problems, &partition.topic).into());
             }
         }
     }
@@ -85,7 +93,7 @@ impl Enlarged {
 
 impl Growth {
     /// Shows the problem, and returns its text for the producer.
-    fn report(&self, shared: &Shared, topic: &str) -> String {
+    fn report(&self, problems: &Problems, topic: &str) -> String {
         let Self { modules, received_len, len } = self;
         let problem = format!(
             "a batch of {received_len} bytes is too large for the topic after the changes of {modules}, although it was sent on with {len} bytes"
@@ -93,7 +101,7 @@ impl Growth {
         let remedy = format!(
             "{ENLARGED_REMEDY}; a topic's own compression.type can also undo the gateway's compression"
         );
-        shared.problems.set(&format!("size of batches of {topic}"), Some(&problem), &remedy);
+        problems.set(&format!("size of batches of {topic}"), Some(&problem), &remedy);
         format!("{problem}: {remedy}")
     }
 }

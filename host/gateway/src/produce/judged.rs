@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use verbatim_client::cluster::Partition;
 use verbatim_engine::registry::Awaited;
-use verbatim_modules::forwarded::{Changed, Refusal, Verdict, Write};
+use verbatim_modules::gateway::{Changed, Refusal, Verdict, Write};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::ProduceRequest;
 
 use super::enlarged::{Enlarged, Growth};
-use super::refused::{Answer, Refused};
+use super::refused_batches::{Answer, RefusedBatches};
 use super::sequences::Sequences;
 use crate::rules::Rules;
 
@@ -21,7 +21,7 @@ const GROWTH_MAX: (usize, usize) = (4, 1 << 20);
 /// A request as the modules have left it.
 pub(crate) struct Judged {
     pub(crate) request: ProduceRequest,
-    pub(crate) refused: Refused,
+    pub(crate) refused: RefusedBatches,
     pub(crate) sequences: Sequences,
     pub(crate) enlarged: Enlarged,
     pub(super) accepted: usize,
@@ -49,7 +49,7 @@ impl Judged {
         api_version: i16,
         client: Arc<str>,
         rules: Arc<Rules>,
-        refused: Refused,
+        refused: RefusedBatches,
     ) -> Self {
         Self {
             sequences: Sequences::default(),

@@ -6,7 +6,7 @@ use verbatim_batch::Header;
 use verbatim_client::cluster::Partition;
 use verbatim_protocol::messages::ProduceRequest;
 
-use super::Refused;
+use super::RefusedBatches;
 use crate::rules::Rules;
 
 /// The number of partitions beyond which a connection forgets those of earlier requests.
@@ -23,7 +23,7 @@ pub(super) struct Batch {
 }
 
 impl Sequences {
-    pub(super) fn of(request: &ProduceRequest, refused: &Refused, rules: &Rules) -> Self {
+    pub(super) fn of(request: &ProduceRequest, refused: &RefusedBatches, rules: &Rules) -> Self {
         let forwarded = request.topic_data.iter().flat_map(|topic| {
             topic
                 .partition_data

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use verbatim_client::cluster::Partition;
-use verbatim_modules::forwarded::Refusal;
+use verbatim_modules::gateway::Refusal;
 
 use super::sequences::{PARTITIONS_MAX, next};
 use super::{Answer, Judged};

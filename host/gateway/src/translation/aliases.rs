@@ -1,17 +1,16 @@
 //! Translates between the ids of brokers and their aliases in messages.
 
 use bytes::Bytes;
-use verbatim_protocol::shape::ShapeError;
-use verbatim_protocol::shape::addresses;
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_protocol::shape::{ShapeError, addresses};
 
-use crate::api::{Api, Destination};
-use crate::broker_ids::{alias, real};
-use crate::config::Role;
-use crate::field;
-use crate::items::{Items, Named};
-use crate::shared::Shared;
-use crate::upstream::expected::Forwarded;
+use crate::brokers::Brokers;
+use crate::brokers::ids::{alias, real};
+use crate::clusters::{Clusters, Role};
+use crate::messages::api::{Api, Destination};
+use crate::messages::field;
+use crate::messages::items::{Items, Named};
+use crate::upstream::forwarded::Forwarded;
 
 /// A null string in flexible and in earlier versions.
 const NULLS: [&[u8]; 2] = [&[0], &[0xff, 0xff]];
@@ -37,14 +36,14 @@ pub(crate) fn for_cluster(api: &Api, request: &mut Fields) {
 
 /// Gives the brokers in a response of this cluster the ids and the addresses that clients know.
 pub(crate) fn for_client(
-    shared: &Shared,
+    clusters: &Clusters,
+    brokers: &Brokers,
     request: &Forwarded<'_>,
     role: Role,
     mut frame: Bytes,
 ) -> Result<Bytes, ShapeError> {
     let Forwarded { api, version, eras, .. } = request;
-    let brokers = &shared.brokers;
-    let is_away = role != shared.side(&eras.rest).role;
+    let is_away = role != clusters.side(&eras.rest).role;
     if let Some(shape) = addresses::shape(api.key, *version) {
         frame = addresses::replace((shape, *version), frame, |id, host, port| {
             let shown = if is_away { alias(id) } else { id };

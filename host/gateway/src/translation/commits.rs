@@ -9,8 +9,8 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::{Member, MovedGroup};
 
-use super::{Exchange, by_partition, errors, replace_numbers};
-use crate::field;
+use super::Exchange;
+use crate::messages::{by_partition, errors, field, replace_numbers};
 
 impl Exchange<'_, '_> {
     /// Forwards an OffsetCommit request without the offsets that the member has exceeded during the revocation. They get an error that

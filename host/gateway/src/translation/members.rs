@@ -8,8 +8,9 @@ use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Instruction, Member, Membership, MovedGroup, REJOINED_WITHIN, Resource, Settled};
 
-use super::{Exchange, errors, rebalance_ms, replace_errors, uses};
-use crate::field;
+use super::{Exchange, rebalance_ms};
+use crate::clients::uses;
+use crate::messages::{errors, field, replace_errors};
 
 const GENERATION: [&str; 3] =
     [field::GENERATION_ID, field::GENERATION_ID_OR_MEMBER_EPOCH, field::MEMBER_EPOCH];
@@ -193,7 +194,7 @@ impl Exchange<'_, '_> {
 
     /// Notes the group and the member of an accepted request.
     fn note(&self, request: &Fields, response: &Fields) {
-        let usage = &self.shared.switch.usage;
+        let usage = &self.clusters.switch.usage;
         let member = [response, request]
             .into_iter()
             .map(|message| message.text(field::MEMBER_ID))

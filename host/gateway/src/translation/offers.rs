@@ -1,13 +1,15 @@
 //! Offers only what can be translated. The other cluster's versions matter to a client once it has moved.
 
 use verbatim_protocol::messages::ApiVersionsResponse;
-use verbatim_switch::{MEMBER_EPOCHS_FROM, Usage, complete_from};
+use verbatim_switch::{Location, MEMBER_EPOCHS_FROM, Usage, complete_from};
 
-use super::uses;
-use crate::api::{self, Api, Destination};
-use crate::items::Items;
+use crate::clients::uses;
+use crate::messages::api::{self, Api, Destination};
+use crate::messages::items::Items;
 
 const TRANSACTIONS: &str = "transaction.version";
+/// The error code of a heartbeat follows the correlation id, the header's empty tagged fields and the throttle time.
+const ERROR_CODE_AT: usize = size_of::<i32>() + 1 + size_of::<i32>();
 
 /// Returns the last version of an API, unless the route has moved and it cannot be used.
 pub(crate) fn last_version(api: &Api, era: u16) -> Option<i16> {
@@ -50,13 +52,13 @@ pub(crate) fn anticipate(ours: &mut ApiVersionsResponse, theirs: &ApiVersionsRes
 }
 
 /// Reduces the APIs that clients send to any broker, because between waves either cluster may have to answer.
-pub(crate) fn share(ours: &mut ApiVersionsResponse, theirs: &ApiVersionsResponse, is_away: bool) {
+pub(crate) fn share(ours: &mut ApiVersionsResponse, theirs: &ApiVersionsResponse, location: Location) {
     let is_shared = |api: &Api| match api.destination {
         Destination::Owners(items) => {
             api.key != api::METADATA && matches!(items, Items::Topics | Items::Configs | Items::Keys)
         }
         Destination::Both => true,
-        Destination::Home => is_away,
+        Destination::Home => location == Location::Away,
         _ => false,
     };
     ours.api_keys.retain_mut(|api| {
@@ -73,8 +75,7 @@ pub(crate) fn share(ours: &mut ApiVersionsResponse, theirs: &ApiVersionsResponse
 ///
 /// kafka-protocol lacks StreamsGroupHeartbeat, so the fields that both kinds begin with are read by hand.
 pub(crate) fn note_immovable(usage: &Usage, application: &str, request: &[u8], response: &[u8]) {
-    // It follows the correlation id, the header's empty tagged fields and the throttle time.
-    let error_code = response.get(9..11);
+    let error_code = response.get(ERROR_CODE_AT..).and_then(<[u8]>::first_chunk);
     if let (Some(id), Some([0, 0])) = (group_id(request), error_code) {
         uses::note_group(usage, application, &String::from_utf8_lossy(id));
     }
@@ -82,7 +83,7 @@ pub(crate) fn note_immovable(usage: &Usage, application: &str, request: &[u8], r
 
 /// Returns the compact string after the header's empty tagged fields. A varint of one or two bytes has its length plus one.
 fn group_id(request: &[u8]) -> Option<&[u8]> {
-    match super::split_header(request)?.1 {
+    match crate::messages::split_header(request)?.1 {
         [0, length @ 1..0x80, rest @ ..] => rest.get(..usize::from(length - 1)),
         [0, low @ 0x80..=0xff, high @ 1..0x80, rest @ ..] => {
             rest.get(..(usize::from(*high) << 7 | usize::from(low & 0x7f)) - 1)

@@ -3,18 +3,20 @@
 use anyhow::Context as _;
 use verbatim_batch::PREFIX_LEN;
 use verbatim_protocol::shape::fields::{Fields, Scan, Shapes};
+use verbatim_switch::Location;
 
-use super::logs;
-use crate::{broker_ids, field};
+use super::leader_epochs;
+use crate::brokers::ids;
+use crate::messages::field;
 
-/// Makes the changes of [`logs::for_client`]. The offered versions of Fetch have no topic ids.
+/// Makes the changes of [`leader_epochs::for_client`]. The offered versions of Fetch have no topic ids.
 pub(crate) struct FetchPieces {
     shapes: Shapes,
     version: i16,
     /// `None` if the topics can be in different eras. Leader epochs are then hidden, so that clients ask for metadata
     /// instead of following a leader hint.
     era: Option<u16>,
-    is_away: bool,
+    location: Location,
     scan: Scan,
     /// The bytes that are left of the current batch, and of its partition's records after it.
     batch: usize,
@@ -22,8 +24,8 @@ pub(crate) struct FetchPieces {
 }
 
 impl FetchPieces {
-    pub(crate) fn new(shapes: Shapes, version: i16, era: Option<u16>, is_away: bool) -> Self {
-        Self { shapes, version, era, is_away, scan: shapes.scan_response(version), batch: 0, records: 0 }
+    pub(crate) fn new(shapes: Shapes, version: i16, era: Option<u16>, location: Location) -> Self {
+        Self { shapes, version, era, location, scan: shapes.scan_response(version), batch: 0, records: 0 }
     }
 
     /// Returns the number of bytes that may pass. The next piece must begin with the others.
@@ -51,7 +53,7 @@ impl FetchPieces {
         if self.batch == 0
             && let Some(prefix) = bytes.get_mut(..self.records.min(PREFIX_LEN))
         {
-            self.batch = logs::hide_epoch(prefix).min(self.records);
+            self.batch = leader_epochs::hide_epoch(prefix).min(self.records);
             self.records -= self.batch;
         }
         let passed = self.batch.min(bytes.len());
@@ -65,9 +67,11 @@ impl FetchPieces {
             if let Some(field) = bytes.get_mut(place).and_then(|field| field.first_chunk_mut()) {
                 let number = i32::from_be_bytes(*field);
                 let changed = match (name, self.era) {
-                    (field::LEADER_EPOCH, Some(era)) => logs::raised(era, number.into()).try_into()?,
-                    (field::LEADER_EPOCH, None) => logs::NO_EPOCH,
-                    _ if self.is_away => broker_ids::alias(number),
+                    (field::LEADER_EPOCH, Some(era)) => {
+                        leader_epochs::raised(era, number.into()).try_into()?
+                    }
+                    (field::LEADER_EPOCH, None) => leader_epochs::NO_EPOCH,
+                    _ if self.location == Location::Away => ids::alias(number),
                     _ => number,
                 };
                 *field = changed.to_be_bytes();
@@ -116,7 +120,7 @@ mod tests {
 
     fn pass(version: i16, frame: &[u8], size: usize) -> anyhow::Result<(Vec<u8>, Vec<u8>)> {
         let mut pieces =
-            FetchPieces::new(Shapes::of(ApiKey::Fetch.number()).unwrap(), version, Some(2), false);
+            FetchPieces::new(Shapes::of(ApiKey::Fetch.number()).unwrap(), version, Some(2), Location::Home);
         let mut piece = Vec::new();
         let mut passed = Vec::new();
         for read in frame.chunks(size) {

@@ -8,8 +8,8 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::Resource;
 
-use super::{Exchange, by_partition};
-use crate::{api, field};
+use super::Exchange;
+use crate::messages::{api, by_partition, field};
 
 /// The pauses in which the coordinator learns of the partition.
 const PAUSES_MS: [u64; 3] = [20, 200, 1_000];
@@ -18,8 +18,8 @@ const RENEWAL_PAUSE: Duration = Duration::from_millis(50);
 impl Exchange<'_, '_> {
     pub(super) async fn with_placeholders(&mut self, request: Fields) -> anyhow::Result<Fields> {
         let eras = self.eras;
-        let switch = &self.shared.switch;
-        let is_away = self.eras.is_away(self.era);
+        let switch = &self.clusters.switch;
+        let location = self.eras.location(self.era);
         if eras.away.is_none() || !self.is_commit() {
             return self.with_member(request).await;
         }
@@ -29,15 +29,15 @@ impl Exchange<'_, '_> {
             let results = by_partition(&response, field::ERROR_CODE);
             let mut topics = unknown_topics(&results);
             topics.retain(|topic| {
-                !eras.is_known(Resource::Topic, topic) || eras.is_away(eras.of_topic(topic)) != is_away
+                !eras.is_known(Resource::Topic, topic) || eras.location(eras.of_topic(topic)) != location
             });
             let Some(pause) =
-                pauses.next().filter(|_| !topics.is_empty() && !switch.directory.is_silent(!is_away))
+                pauses.next().filter(|_| !topics.is_empty() && !switch.directory.is_silent(location.other()))
             else {
                 return Ok(response);
             };
             switch.complete_placeholders(eras, &topics).await;
-            if topics.iter().all(|topic| switch.directory.id_of(topic, !is_away).is_none()) {
+            if topics.iter().all(|topic| switch.directory.id_of(topic, location.other()).is_none()) {
                 return Ok(response);
             }
             sleep(Duration::from_millis(pause)).await;
@@ -52,7 +52,7 @@ impl Exchange<'_, '_> {
         while (self.is_commit() || self.key == api::OFFSET_FETCH) && self.meets_renewal(request) {
             self.wait(sleep(RENEWAL_PAUSE)).await?;
         }
-        Box::pin(self.shared.switch.directory.follow_renewals(self.eras)).await;
+        Box::pin(self.clusters.switch.directory.follow_renewals(self.eras)).await;
         Ok(())
     }
 

@@ -20,15 +20,13 @@ use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequ
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::mutant::Mutant;
-use verbatim_switch::{Era, Eras};
+use verbatim_switch::{Era, Eras, Participant};
 
 use self::place::{Batch, Place};
-use super::by_partition;
-use crate::continued::{Key, Progress};
-use crate::field;
+use crate::messages::{by_partition, field};
+use crate::produce::continued::{Continued, Key, Progress};
 use crate::produce::retries::distance;
-use crate::produce::{Answer, Refused};
-use crate::shared::Shared;
+use crate::produce::{Answer, RefusedBatches};
 use crate::upstream::pool::Pool;
 
 /// The minimum time for which later batches are refused until a producer repeats its first one. If that never comes,
@@ -45,11 +43,12 @@ pub(crate) fn id(request: &ProduceRequest) -> Option<i64> {
 /// Gives the batches of an era their headers for the cluster, and takes out those that the gateway answers. Returns the keys of the
 /// batches that are their producers' first after the switch.
 pub(crate) async fn translate(
-    shared: &Shared,
+    switch: &Participant,
+    continued: &Continued,
     (eras, era): (&Eras, &Era),
     request: &mut ProduceRequest,
     pool: &mut Pool<'_>,
-    refused: &mut Refused,
+    refused: &mut RefusedBatches,
 ) -> Vec<Key> {
     let name = request.transactional_id.as_ref().map_or("", |id| id.as_str());
     let mut batches = Vec::new();
@@ -65,17 +64,18 @@ pub(crate) async fn translate(
             );
         }
     }
-    let has_doubts = batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch));
+    let has_doubts = batches.iter().any(|(batch, ..)| is_doubtful(continued, era, batch));
     if has_doubts {
         pool.catch_up().await;
-        Box::pin(look_up_unseen(shared, era, name, batches.iter().map(|(batch, ..)| batch).collect())).await;
+        Box::pin(look_up_unseen(continued, era, name, batches.iter().map(|(batch, ..)| batch).collect()))
+            .await;
     }
     let first = batches.iter().filter(|(batch, ..)| batch.place == Place::First);
     let first = first.map(|(batch, ..)| batch.key(era)).collect();
     let mut answers = Vec::new().into_iter();
     // Skip this in the usual case, in which the leaders can judge all batches themselves.
     if has_doubts || batches.iter().any(|(batch, ..)| matches!(batch.place, Place::First | Place::Fenced)) {
-        let each = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
+        let each = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(switch, continued, era, batch)));
         answers = stream::iter(each).buffered(CONCURRENT_MAX).collect::<Vec<_>>().await.into_iter();
     }
     for (batch, topic, data) in batches {
@@ -91,19 +91,19 @@ pub(crate) async fn translate(
 /// Notes which of these first batches the leader has acknowledged, so that the next ones need no lookup.
 ///
 /// The response must still be the broker's own, without the gateway's answers.
-pub(crate) fn note_stored(shared: &Shared, first: &[Key], response: &Fields) {
+pub(crate) fn note_stored(continued: &Continued, first: &[Key], response: &Fields) {
     if first.is_empty() {
         return;
     }
     let codes = BTreeMap::from_iter(by_partition(response, field::ERROR_CODE));
     for key in first.iter().filter(|key| codes.get(&key.partition) == Some(&0)) {
-        shared.continued.advance(key.clone(), Progress::Begun);
+        continued.advance(key.clone(), Progress::Begun);
     }
 }
 
 /// Looks up the later batches whose first batch this process has not seen.
-async fn look_up_unseen(shared: &Shared, era: &Era, transactional_id: &str, mut batches: Vec<&Batch>) {
-    let is_unseen = |key: &Key| shared.continued.get(key).is_none();
+async fn look_up_unseen(continued: &Continued, era: &Era, transactional_id: &str, mut batches: Vec<&Batch>) {
+    let is_unseen = |key: &Key| continued.get(key).is_none();
     batches.retain(|batch| batch.place == Place::Later && is_unseen(&batch.key(era)));
     let needed = batches.iter().map(|batch| batch.key(era)).collect();
     // Also look up the topic's other partitions: librdkafka sends a request for each, and each would wait for its own
@@ -112,12 +112,12 @@ async fn look_up_unseen(shared: &Shared, era: &Era, transactional_id: &str, mut 
     batches.retain(|batch| topics.insert(&batch.partition.topic));
     let likely = batches.iter().flat_map(|batch| batch.keys_of_topic(era, transactional_id));
     let likely = likely.filter(is_unseen).collect();
-    shared.continued.look_up(era, needed, likely).await;
+    continued.look_up(era, needed, likely).await;
 }
 
 /// Returns true if the leader may judge a batch differently than the former one.
-fn is_doubtful(shared: &Shared, era: &Era, batch: &Batch) -> bool {
-    let progress = || shared.continued.get(&batch.key(era));
+fn is_doubtful(continued: &Continued, era: &Era, batch: &Batch) -> bool {
+    let progress = || continued.get(&batch.key(era));
     match batch.place {
         Place::Fenced | Place::New | Place::First => false,
         Place::Before(_) => progress() < Some(Progress::Free) && !Mutant::IgnoredSequences.is_active(),
@@ -127,29 +127,29 @@ fn is_doubtful(shared: &Shared, era: &Era, batch: &Batch) -> bool {
 }
 
 /// Returns `None` if the batch is left to the leader.
-async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
+async fn answer(switch: &Participant, continued: &Continued, era: &Era, batch: &Batch) -> Option<Answer> {
     let fenced = ErrorCode::InvalidProducerEpoch;
     let again = ErrorCode::NotLeaderOrFollower;
     if batch.place == Place::First {
-        shared.continued.advance(batch.key(era), Progress::Awaited(Instant::now()));
+        continued.advance(batch.key(era), Progress::Awaited(Instant::now()));
     }
-    if !is_doubtful(shared, era, batch) {
+    if !is_doubtful(continued, era, batch) {
         return (batch.place == Place::Fenced).then(|| Answer::error(fenced));
     }
-    let known = match Box::pin(ask_leader(shared, era, batch)).await {
+    let known = match Box::pin(ask_leader(continued, era, batch)).await {
         Ok(known) => known,
         Err(ClusterError::Unknown(_)) => return Some(Answer::error(ErrorCode::UnknownTopicOrPartition)),
         Err(_) => return Some(Answer::error(again)),
     };
     match (batch.place, known) {
-        _ if !is_doubtful(shared, era, batch) => None,
+        _ if !is_doubtful(continued, era, batch) => None,
         (Place::Before(_), Some(known)) if known.epoch > i32::from(batch.header.producer_epoch) => None,
         (Place::Before(next), known) => {
             let last_sequence = known.map(|known| known.last_sequence).filter(|last| *last >= 0);
-            Some(Box::pin(earlier::answer(&shared.switch, era, batch, next, last_sequence)).await)
+            Some(Box::pin(earlier::answer(switch, era, batch, next, last_sequence)).await)
         }
         (Place::Later, _) => {
-            let awaited = shared.continued.awaited_for(batch.key(era));
+            let awaited = continued.awaited_for(batch.key(era));
             (era.is_recent() || awaited < REPEATED_WITHIN).then(|| Answer::error(again))
         }
         _ => Some(Answer::error(fenced)),
@@ -157,7 +157,11 @@ async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
 }
 
 /// Returns the producer of a batch as its leader knows it, and notes its progress.
-async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<Producer>, ClusterError> {
+async fn ask_leader(
+    continued: &Continued,
+    era: &Era,
+    batch: &Batch,
+) -> Result<Option<Producer>, ClusterError> {
     let cluster = &era.link.cluster;
     let key = batch.key(era);
     let known = cluster.producers(&batch.partition).await?.into_iter().find(|one| one.id == key.producer);
@@ -167,12 +171,12 @@ async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<
             && distance(batch.first, known.last_sequence) > i32::MAX / 2
     });
     if known.is_some() {
-        shared.continued.advance(key.clone(), if has_wrapped { Progress::Free } else { Progress::Begun });
+        continued.advance(key.clone(), if has_wrapped { Progress::Free } else { Progress::Begun });
     }
-    if is_doubtful(shared, era, batch)
+    if is_doubtful(continued, era, batch)
         && era.handover.is_new_topic(topic_id(cluster, &batch.partition).await?)
     {
-        shared.continued.advance(key, Progress::Free);
+        continued.advance(key, Progress::Free);
     }
     Ok(known)
 }

@@ -9,8 +9,8 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::Resuming;
 
-use super::{Exchange, by_partition, replace_numbers};
-use crate::field;
+use super::Exchange;
+use crate::messages::{by_partition, field, replace_numbers};
 
 /// The APIs with which a member finds its positions.
 pub(crate) const POSITIONING: [i16; 2] = [ApiKey::OffsetFetch.number(), ApiKey::ListOffsets.number()];

@@ -6,11 +6,10 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 use verbatim_client::cluster::{At, ListedOffset, Partition};
 use verbatim_protocol::shape::fields::Fields;
-use verbatim_switch::{Era, Eras, Participant};
+use verbatim_switch::{Era, Eras, Ignored as _, Participant};
 
-use super::{by_partition, replace_numbers};
-use crate::field;
-use crate::upstream::expected::Searches;
+use crate::messages::{by_partition, field, replace_numbers};
+use crate::upstream::forwarded::Searches;
 
 /// The time after which the client gets the earlier offset, because the former cluster may have gone.
 const ASK_MAX: Duration = Duration::from_secs(3);
@@ -34,7 +33,11 @@ impl Searches {
                 let time = self.0.get(&partition).filter(|_| offset >= 0)?;
                 at_former(switch, eras.of_topic(&partition.topic), &partition, *time).await
             };
-            let later = timeout(ASK_MAX, asked).await.ok().flatten().filter(|former| former.offset > offset);
+            let later = timeout(ASK_MAX, asked)
+                .await
+                .ignored("a search by time is not corrected")
+                .flatten()
+                .filter(|former| former.offset > offset);
             later.map_or([timestamp, offset], |former| {
                 [if former.timestamp < 0 { timestamp } else { former.timestamp }, former.offset]
             })

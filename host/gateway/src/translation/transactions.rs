@@ -7,11 +7,11 @@ use verbatim_protocol::shape::transactions::{
 };
 use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::{
-    Era, Identity, Operation, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids,
+    Era, Identity, Ignored as _, Operation, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids,
 };
 
-use super::{Exchange, errors, replace_errors};
-use crate::field;
+use super::Exchange;
+use crate::messages::{errors, field, replace_errors};
 use crate::produce::retries::LOOK_MAX;
 
 /// The APIs besides Produce that can begin a transaction.
@@ -57,10 +57,14 @@ impl Exchange<'_, '_> {
                 replace_errors(&mut response, &[ErrorCode::InvalidProducerIdMapping.number()], fenced);
             }
             if let Some(retry) = self.retry(client, commits, latest, &response) {
-                let result = timeout(LOOK_MAX, former_result(&self.shared.switch, era, retry, &name, latest))
-                    .await
-                    .map_err(Into::into)
-                    .flatten();
+                let result =
+                    timeout(LOOK_MAX, former_result(&self.clusters.switch, era, retry, &name, latest))
+                        .await
+                        .map_err(Into::into)
+                        .flatten();
+                let result = result.ignored(
+                    "the result of a request from before the switch is unknown, so its producer tries again",
+                );
                 let result = result.unwrap_or(Some(ErrorCode::CoordinatorNotAvailable));
                 result.inspect(|code| response.set(field::ERROR_CODE, code.number()));
                 if result == Some(ErrorCode::None) {
@@ -69,10 +73,10 @@ impl Exchange<'_, '_> {
             }
         }
         if errors(&response).any(|code| code == 0) {
-            self.shared.switch.usage.note(Resource::TransactionalId, &name);
-            self.shared.switch.usage.note_access(self.application, Operation::Transaction, &name);
+            self.clusters.switch.usage.note(Resource::TransactionalId, &name);
+            self.clusters.switch.usage.note_access(self.application, Operation::Transaction, &name);
             if self.key == TXN_OFFSET_COMMIT {
-                self.shared.switch.usage.note_access(self.application, Operation::TransactedCommit, &group);
+                self.clusters.switch.usage.note_access(self.application, Operation::TransactedCommit, &group);
             }
         }
         Ok(response)

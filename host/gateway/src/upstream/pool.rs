@@ -11,10 +11,10 @@ use verbatim_net::client::{ClientError, Security};
 use verbatim_switch::{KeyType, Spares};
 
 use super::expected::{Expected, Queue};
+use super::leaders::Leaders;
+use super::opening::{Caller, Spare};
 use super::{Upstream, closed};
-use crate::config::Role;
-use crate::leaders::Leaders;
-use crate::opening::{Caller, Spare};
+use crate::clusters::Role;
 
 /// The idle time after which a connection is closed. Otherwise its broker would close it later, which would end the
 /// client's connection too.

@@ -7,9 +7,11 @@
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, IoSlice, Result};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
-use crate::{File, Io, lock};
+use parking_lot::Mutex;
+
+use crate::{File, Io};
 
 /// The maximum number of open files of sealed segments, for all logs of the process.
 const OPEN_MAX: usize = 512;
@@ -30,13 +32,13 @@ impl LazyFile {
     }
 
     fn file(&self) -> Result<Arc<dyn File>> {
-        let mut slot = lock(&self.slot);
+        let mut slot = self.slot.lock();
         if let Some(file) = slot.as_ref().and_then(Weak::upgrade) {
             return Ok(file);
         }
         let file = self.io.open_read(&self.path)?;
         *slot = Some(Arc::downgrade(&file));
-        let mut open = lock(&OPEN);
+        let mut open = OPEN.lock();
         open.push_back(Arc::clone(&file));
         let oldest = if open.len() > OPEN_MAX { open.pop_front() } else { None };
         // Release the locks before closing the file, which can take time.
@@ -49,8 +51,8 @@ impl LazyFile {
 impl Drop for LazyFile {
     fn drop(&mut self) {
         // Close the file, so that a removed file releases its space.
-        if let Some(file) = lock(&self.slot).take().and_then(|file| file.upgrade()) {
-            lock(&OPEN).retain(|other| !Arc::ptr_eq(other, &file));
+        if let Some(file) = self.slot.lock().take().and_then(|file| file.upgrade()) {
+            OPEN.lock().retain(|other| !Arc::ptr_eq(other, &file));
         }
     }
 }
@@ -107,11 +109,11 @@ mod tests {
                 let mut bytes = [0; 8];
                 let count = file.read_at(&mut bytes, 0).unwrap();
                 assert_eq!(bytes.get(..count).unwrap(), index.to_string().as_bytes());
-                assert!(lock(&OPEN).len() <= OPEN_MAX);
+                assert!(OPEN.lock().len() <= OPEN_MAX);
             }
         }
         assert!(lazy.first().unwrap().write_at(&[IoSlice::new(b"x")], 0).is_err());
         drop(lazy);
-        assert!(lock(&OPEN).is_empty());
+        assert!(OPEN.lock().is_empty());
     }
 }

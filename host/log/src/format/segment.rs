@@ -3,9 +3,10 @@
 pub(crate) mod scan;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use verbatim_batch::{HEADER_LEN, crc32c, crc32c_append};
 
 use super::checked::{read_whole, remove_file};
@@ -136,19 +137,19 @@ impl Segment {
     }
 
     pub(crate) fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     pub(crate) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 
     pub(crate) fn aborted(&self) -> RwLockReadGuard<'_, Vec<AbortedTransaction>> {
-        self.aborted.read().unwrap_or_else(PoisonError::into_inner)
+        self.aborted.read()
     }
 
     pub(crate) fn aborted_mut(&self) -> RwLockWriteGuard<'_, Vec<AbortedTransaction>> {
-        self.aborted.write().unwrap_or_else(PoisonError::into_inner)
+        self.aborted.write()
     }
 
     /// Returns true if batches can still be added.

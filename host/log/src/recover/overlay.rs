@@ -6,14 +6,16 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::io::{ErrorKind, IoSlice, Result};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::Access;
 
 use crate::format::flushed::Flushed;
 use crate::format::lazy_file::LazyFile;
-use crate::{DiskIo, File, Io, Lock, LogError, lock, read_full};
+use crate::{DiskIo, File, Io, Lock, LogError, read_full};
 
 /// A folder whose changes never reach the disk. A change still fails if this process lacks the permission for it.
 pub struct Overlay {
@@ -55,7 +57,7 @@ impl Overlay {
         }
         let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
         rustix::fs::access(existing, Access::WRITE_OK)?;
-        Ok(lock(&self.known))
+        Ok(self.known.lock())
     }
 }
 
@@ -107,7 +109,7 @@ impl Io for Overlay {
     }
 
     fn open_read(&self, path: &Path) -> Result<Arc<dyn File>> {
-        if path.starts_with(&self.root) { lock(&self.known).file(path) } else { DiskIo.open_read(path) }
+        if path.starts_with(&self.root) { self.known.lock().file(path) } else { DiskIo.open_read(path) }
     }
 
     fn lock(&self, path: &Path) -> Result<Lock> {
@@ -115,7 +117,7 @@ impl Io for Overlay {
     }
 
     fn list(&self, folder: &Path) -> Result<Vec<String>> {
-        Ok(lock(&self.known).names(folder)?.iter().cloned().collect())
+        Ok(self.known.lock().names(folder)?.iter().cloned().collect())
     }
 
     fn create_folder(&self, folder: &Path) -> Result<()> {
@@ -178,11 +180,11 @@ impl Changed {
 
 impl File for Changed {
     fn len(&self) -> Result<u64> {
-        Ok(lock(&self.content).length)
+        Ok(self.content.lock().length)
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize> {
-        let content = lock(&self.content);
+        let content = self.content.lock();
         let count = between(position, content.length).min(buffer.len());
         let buffer = buffer.get_mut(..count).unwrap_or_default();
         let (kept, added) = buffer.split_at_mut(between(position, content.kept).min(count));
@@ -202,7 +204,7 @@ impl File for Changed {
     fn write_at(&self, slices: &[IoSlice<'_>], position: u64) -> Result<usize> {
         let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
         let count = bytes.len();
-        let mut content = lock(&self.content);
+        let mut content = self.content.lock();
         content.length =
             content.length.max(position.saturating_add(u64::try_from(count).unwrap_or(u64::MAX)));
         content.writes.push((position, bytes));
@@ -210,7 +212,7 @@ impl File for Changed {
     }
 
     fn set_len(&self, length: u64) -> Result<()> {
-        let mut content = lock(&self.content);
+        let mut content = self.content.lock();
         content.kept = content.kept.min(length);
         content.length = length;
         content.writes.iter_mut().for_each(|(start, bytes)| bytes.truncate(between(*start, length)));
@@ -231,6 +233,10 @@ fn split(path: &Path) -> Result<(&Path, &str)> {
     let name = path.file_name().and_then(|name| name.to_str());
     path.parent().zip(name).ok_or_else(|| ErrorKind::InvalidInput.into())
 }
+
+// Earlier releases have these marker traits, which the compiler does not derive through the locks of parking_lot.
+impl UnwindSafe for Overlay {}
+impl RefUnwindSafe for Overlay {}
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]

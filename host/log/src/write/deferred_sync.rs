@@ -11,10 +11,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{ErrorKind, IoSlice, Result};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
-use crate::{File, Io, Lock, LogError, lock};
+use parking_lot::Mutex;
+
+use crate::{File, Io, Lock, LogError};
 
 /// A file system with delayed syncs. Clones share their state.
 #[derive(Clone)]
@@ -90,8 +92,8 @@ impl DeferredSync {
         self.0.waiting.load(Ordering::Acquire)
     }
 
-    fn renames(&self) -> std::sync::MutexGuard<'_, Renames> {
-        lock(&self.0.renames)
+    fn renames(&self) -> parking_lot::MutexGuard<'_, Renames> {
+        self.0.renames.lock()
     }
 
     fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {

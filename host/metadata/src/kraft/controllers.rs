@@ -2,9 +2,10 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use verbatim_net::client::{ClientConfig, ClientError, Connection, Peer};
 use verbatim_protocol::RequestBody;
 use verbatim_protocol::error::ErrorCode;
@@ -76,19 +77,15 @@ impl Controllers {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the address of the presumed active controller.
     pub(super) fn active(&self) -> String {
-        let known = self.known();
+        let known = self.known.lock();
         known.addresses.get(known.active).cloned().unwrap_or_default()
     }
 
     /// Records that the controller at this address is the active one.
     pub(super) fn set_active(&self, address: String) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let place = known.addresses.iter().position(|known| *known == address);
         known.active = place.unwrap_or(known.addresses.len());
         if place.is_none() {
@@ -98,13 +95,13 @@ impl Controllers {
 
     /// Returns all addresses, beginning with that of the presumed active controller.
     pub(super) fn candidates(&self) -> Vec<String> {
-        let known = self.known();
+        let known = self.known.lock();
         known.addresses.iter().cycle().skip(known.active).take(known.addresses.len()).cloned().collect()
     }
 
     /// Replaces the addresses by those of the current voters. Keeps the configured ones, and that of the presumed active controller.
     pub(super) fn replace(&self, voters: Vec<String>) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let mut addresses: Vec<String> = known.addresses.get(known.active).cloned().into_iter().collect();
         for address in self.configured.iter().cloned().chain(voters) {
             if !addresses.contains(&address) {
@@ -116,7 +113,7 @@ impl Controllers {
 
     /// Tries the next controller, unless another task has already moved on from this one.
     pub(super) fn give_up(&self, address: &str) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.addresses.get(known.active).is_some_and(|active| active == address) {
             known.active = known.active.wrapping_add(1).checked_rem(known.addresses.len()).unwrap_or(0);
         }

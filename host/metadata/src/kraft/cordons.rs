@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -38,7 +39,7 @@ pub(super) struct Cordons {
 
 impl Cordons {
     pub(super) fn lifted(&self) -> MutexGuard<'_, BTreeMap<i32, Broker>> {
-        self.lifted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lifted.lock()
     }
 }
 
@@ -151,8 +152,7 @@ impl Member {
 
     /// Starts a task that ends with the member at the latest.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks: MutexGuard<'_, JoinSet<()>> =
-            self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks: MutexGuard<'_, JoinSet<()>> = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(task);
     }

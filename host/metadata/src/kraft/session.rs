@@ -1,9 +1,10 @@
 //! Registers the host as a broker and confirms to the controller that it is alive.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use verbatim_net::client::ClientError;
@@ -82,20 +83,16 @@ pub(super) struct HeartbeatTask {
 
 impl HeartbeatTask {
     pub(super) fn wishes(&self) -> MutexGuard<'_, Wishes> {
-        self.wishes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wishes.lock()
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
         Arc::clone(&self.images.borrow())
     }
 
-    fn rack(&self) -> MutexGuard<'_, Rack> {
-        self.rack.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the best rack for a new registration.
     pub(super) fn best_rack(&self) -> Rack {
-        rack::best(&self.image(), Some(&self.rack()))
+        rack::best(&self.image(), Some(&self.rack.lock()))
     }
 
     /// Changes the wishes, and waits until the session shows the effect.
@@ -128,7 +125,7 @@ impl HeartbeatTask {
             .map_err(|error| Setback::new(is_passing(&error), JoinError::Controller { address, error }))?;
         match ErrorCode::from_number(response.error_code) {
             Some(ErrorCode::None) => {
-                *self.rack() = rack;
+                *self.rack.lock() = rack;
                 // A registration has no cordon before the next heartbeat.
                 self.hurry.notify_one();
                 Ok(response.broker_epoch)
@@ -145,7 +142,7 @@ impl HeartbeatTask {
     /// Amends the registration if another rack has become better. With the same incarnation, it keeps its state and its partitions.
     async fn follow_racks(&self) -> Result<(), String> {
         let session = *self.session.borrow();
-        let better = rack::better(&self.image(), &self.rack());
+        let better = rack::better(&self.image(), &self.rack.lock());
         // A registration would declare a failed disk to be working.
         let Some(rack) = better.filter(|_| !session.is_leaving()) else { return Ok(()) };
         let request = registration(&self.identity, &self.endpoints, &rack, session.epoch);

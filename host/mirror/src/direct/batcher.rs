@@ -7,12 +7,12 @@ mod exchange;
 mod in_sync;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::lock;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -265,7 +265,7 @@ impl Batcher {
         let (response, outcomes) = oneshot::channel();
         let job = Job { leader: leader.clone(), requests, permit, response };
         let queue = self.queue(leader.node, job.kind());
-        lock(&queue.jobs).push_back(job);
+        queue.jobs.lock().push_back(job);
         queue.added.notify_one();
         async move { outcomes.await.unwrap_or_else(|_| vec![abandoned(); count]) }
     }
@@ -282,7 +282,7 @@ impl Batcher {
             Kind::Append => self.connections,
             Kind::Markers | Kind::Delete | Kind::Offsets => 1,
         };
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         let (queue, workers) = queues.entry((node, kind)).or_default();
         while workers.len() < connections {
             let cluster = self.cluster.clone();
@@ -364,7 +364,7 @@ impl Queue {
             // Yield, so that the partitions that have just got their responses can add their next jobs to this request.
             tokio::task::yield_now().await;
             let (taken, has_more) = {
-                let mut jobs = lock(&self.jobs);
+                let mut jobs = self.jobs.lock();
                 let mut bytes = 0_usize;
                 let fitting = jobs.iter().take_while(|job| {
                     let before = bytes;

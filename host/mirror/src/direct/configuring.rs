@@ -4,9 +4,10 @@
 mod steps;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::TopicSettings;
@@ -15,7 +16,6 @@ use super::claims::Claims;
 use super::held::{ROLLING, is_for_cleaning};
 use super::records::{CopyState, Fillers, HeldConfigs};
 use crate::configs::{Change, MIN_INSYNC};
-use crate::lock;
 use crate::requests::Denied;
 pub(crate) use steps::{Cause, UnappliedChange, first_step};
 use steps::{Steps, detour, is_shown};
@@ -191,7 +191,7 @@ impl IgnoredChanges {
         now: &TopicSettings,
         waited: Duration,
     ) -> bool {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         let (shown, missing): (Vec<&Change>, Vec<&Change>) = changes
             .iter()
             .copied()

@@ -1,15 +1,15 @@
 //! Finds out for how long the brokers of a target remember a producer.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use verbatim_client::cluster::Cluster;
 
 use super::housekeeping::describe;
-use crate::lock;
 
 const EXPIRATION: &str = "producer.id.expiration.ms";
 /// The time after which a broker is asked again, because the config is dynamic.
@@ -35,7 +35,7 @@ impl Expirations {
     }
 
     fn answer(&self, node: i32) -> Answer {
-        let mut answers = lock(&self.0);
+        let mut answers = self.0.lock();
         answers.retain(|_, (asked, _)| asked.elapsed() < VALID);
         Arc::clone(&answers.entry(node).or_insert_with(|| (Instant::now(), Answer::default())).1)
     }

@@ -6,10 +6,11 @@
 mod states;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -22,7 +23,6 @@ use verbatim_client::table::{self, Entry, Position};
 
 use super::STATE_TOPIC;
 use super::records::{Claim, CopyState, Record};
-use crate::lock;
 
 /// The versions of values. Format 2 has changed only keys.
 const VERSION: u32 = 1;
@@ -106,7 +106,7 @@ impl Store {
             let from = self.position();
             match table::read(&self.0.cluster, &partition(), from).await {
                 // A broker that has just started may not know the topic.
-                Err(ClusterError::Unknown(_)) if from.offset == 0 => lock(&self.0.table).as_of = Some(begun),
+                Err(ClusterError::Unknown(_)) if from.offset == 0 => self.0.table.lock().as_of = Some(begun),
                 read => self.apply(read?, begun),
             }
             turn.complete();
@@ -116,24 +116,24 @@ impl Store {
 
     /// Returns a number that changes with the state of any name. It is 0 if there is none.
     pub(crate) fn revision(&self) -> u64 {
-        lock(&self.0.table).revision
+        self.0.table.lock().revision
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        lock(&self.0.table).values.is_empty()
+        self.0.table.lock().values.is_empty()
     }
 
     /// Returns true if the table was complete at most this long ago.
     pub(crate) fn is_newer_than(&self, age: Duration) -> bool {
-        lock(&self.0.table).as_of.is_some_and(|as_of| as_of.elapsed() < age)
+        self.0.table.lock().as_of.is_some_and(|as_of| as_of.elapsed() < age)
     }
 
     fn position(&self) -> Position {
-        lock(&self.0.table).position
+        self.0.table.lock().position
     }
 
     fn apply(&self, read: table::Read<Changes>, begun: Instant) {
-        let table = &mut *lock(&self.0.table);
+        let table = &mut *self.0.table.lock();
         if read.is_whole {
             *table = Table { revision: table.revision, ..Table::default() };
         }
@@ -197,20 +197,20 @@ impl Store {
     }
 
     fn keys(&self, prefix: &str) -> Vec<String> {
-        let table = lock(&self.0.table);
+        let table = self.0.table.lock();
         let following = table.values.range(prefix.to_owned()..).map(|(key, _)| key);
         following.take_while(|key| key.starts_with(prefix)).cloned().collect()
     }
 
     fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, ClusterError> {
-        let Some(value) = lock(&self.0.table).values.get(key).cloned() else { return Ok(None) };
+        let Some(value) = self.0.table.lock().values.get(key).cloned() else { return Ok(None) };
         decode(&value).map(Some).ok_or_else(|| unreadable(key))
     }
 
     fn write(&self, records: Vec<Entry>) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
             let mut results = Vec::new();
-            lock(&self.0.queue).extend(records.into_iter().map(|entry| {
+            self.0.queue.lock().extend(records.into_iter().map(|entry| {
                 let (done, result) = oneshot::channel();
                 results.push(result);
                 Queued { entry, done }
@@ -231,7 +231,7 @@ impl Store {
     async fn flush(self, gathered: oneshot::Receiver<()>) {
         _ = gathered.await;
         let _turn = self.0.writing.lock().await;
-        let queued = std::mem::take(&mut *lock(&self.0.queue));
+        let queued = std::mem::take(&mut *self.0.queue.lock());
         let (entries, waiting): (Vec<_>, Vec<_>) =
             queued.into_iter().map(|one| (one.entry, one.done)).unzip();
         if entries.is_empty() {
@@ -293,4 +293,28 @@ fn damaged(reason: impl std::fmt::Display) -> ClusterError {
 
 fn unavailable(last: String) -> ClusterError {
     ClusterError::Unavailable { what: format!("topic {STATE_TOPIC}"), attempts: 1, last }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::direct::records::{Checkpoint, HeldConfigs, Lowering};
+
+    #[test]
+    fn the_records_of_chains_in_format_3_are_read() {
+        fn kept<R: Record>() -> Option<R> {
+            let lines = include_str!("../../../../tests/kept/0.7.0/direct-records.txt").lines();
+            decode(
+                lines
+                    .filter_map(|line| line.split_once(' '))
+                    .find(|(kind, _)| *kind == R::KIND)?
+                    .1
+                    .as_bytes(),
+            )
+        }
+        assert_eq!(kept::<HeldConfigs>().map(|held| held.needs_format_3()), Some(true));
+        assert_eq!(kept(), Some(Lowering { own: Some("3".to_owned()), default: "2".to_owned() }));
+        let chain = kept().map(|at: Checkpoint| (at.end, at.epoch, at.sequence, at.has_chain, at.chain.0));
+        assert_eq!(chain, Some((9, 4, 5, true, vec![(2, 1), (3, 2)])));
+    }
 }

@@ -3,10 +3,11 @@
 mod offsets;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_net::client::{ClientError, Connection};
@@ -19,7 +20,6 @@ use verbatim_protocol::messages::{
 };
 
 use super::STATE_TOPIC;
-use crate::lock;
 use crate::requests::{NOT_ANSWERED, text};
 
 /// Number of connections to each coordinator. It answers those of one connection in order, each after its replication.
@@ -208,7 +208,7 @@ impl Coordinators {
 
     fn slot(&self, node: i32) -> Slot {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
-        Arc::clone(lock(&self.connections).entry((node, turn)).or_default())
+        Arc::clone(self.connections.lock().entry((node, turn)).or_default())
     }
 
     async fn connection(&self, node: i32, slot: &Slot) -> Result<Arc<Connection>, ClusterError> {

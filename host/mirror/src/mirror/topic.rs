@@ -12,9 +12,9 @@ use verbatim_client::cluster::{Partition, TopicSettings, id_text};
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::partition_error::FatalError;
+use crate::configs;
 use crate::direct::held::ConfiguredCopy;
 use crate::inventory::{Item, Kind, State};
-use crate::{configs, lock};
 
 /// The reason why the partitions of a topic are no longer copied.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub(super) struct Topic {
     /// Shared by the appends to a compacted direct copy that must not begin a segment.
     pub(super) appending: tokio::sync::RwLock<()>,
     /// The last known state of a direct copy, and the time at which its configs were last held, unless they are in doubt.
-    configured: std::sync::Mutex<(Option<Arc<ConfiguredCopy>>, Option<Instant>)>,
+    configured: parking_lot::Mutex<(Option<Arc<ConfiguredCopy>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
     end: watch::Sender<Option<End>>,
@@ -47,7 +47,7 @@ pub(super) struct Topic {
     /// True if a partition has missed its copy since the last complete check.
     is_doubted: AtomicBool,
     /// The partitions whose tasks have ended with a halt that may heal.
-    halted: std::sync::Mutex<BTreeSet<i32>>,
+    halted: parking_lot::Mutex<BTreeSet<i32>>,
     /// The time at which the source's topic was last confirmed to be deleted. Locked by the partition that finds out.
     pub(super) deleted_at: Mutex<Option<Instant>>,
     was_gone: AtomicBool,
@@ -57,25 +57,25 @@ pub(super) struct Topic {
     replacement: OnceLock<FatalError>,
     pub(super) witnesses: Witnesses,
     /// The reasons why copies begin later than their source.
-    left_out: std::sync::Mutex<BTreeMap<Partition, String>>,
+    left_out: parking_lot::Mutex<BTreeMap<Partition, String>>,
 }
 
 /// The partitions of a topic whose copies may have batches, by which a topic without an id is recognized.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
-    indexes: std::sync::Mutex<BTreeSet<i32>>,
+    indexes: parking_lot::Mutex<BTreeSet<i32>>,
     /// True once the partitions that the copy had before this mirror are included. Locked during a search.
     pub(super) has_earlier: Mutex<bool>,
 }
 
 impl Witnesses {
     pub(super) fn add(&self, index: i32) {
-        lock(&self.indexes).insert(index);
+        self.indexes.lock().insert(index);
     }
 
     /// Removes and returns a partition other than this one.
     pub(super) fn take_other(&self, own: i32) -> Option<i32> {
-        lock(&self.indexes).extract_if(.., |index| *index != own).next()
+        self.indexes.lock().extract_if(.., |index| *index != own).next()
     }
 }
 
@@ -88,35 +88,35 @@ impl Topic {
             is_copy: AtomicBool::new(false),
             changing: Mutex::new(()),
             appending: tokio::sync::RwLock::new(()),
-            configured: std::sync::Mutex::default(),
+            configured: parking_lot::Mutex::default(),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),
             is_in_cluster: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
-            halted: std::sync::Mutex::default(),
+            halted: parking_lot::Mutex::default(),
             deleted_at: Mutex::default(),
             was_gone: AtomicBool::new(false),
             is_copied_without_id: AtomicBool::new(false),
             replacement: OnceLock::new(),
             witnesses: Witnesses::default(),
-            left_out: std::sync::Mutex::default(),
+            left_out: parking_lot::Mutex::default(),
         }
     }
 
     pub(super) fn configured(&self) -> Option<Arc<ConfiguredCopy>> {
-        lock(&self.configured).0.clone()
+        self.configured.lock().0.clone()
     }
 
     pub(super) fn hold(&self, configured: Arc<ConfiguredCopy>) {
-        *lock(&self.configured) = (Some(configured), Some(Instant::now()));
+        *self.configured.lock() = (Some(configured), Some(Instant::now()));
     }
 
     pub(super) fn doubt_held(&self) {
-        lock(&self.configured).1 = None;
+        self.configured.lock().1 = None;
     }
 
     pub(super) fn was_held_within(&self, age: Duration) -> bool {
-        lock(&self.configured).1.is_some_and(|at| at.elapsed() < age)
+        self.configured.lock().1.is_some_and(|at| at.elapsed() < age)
     }
 
     /// Returns true if this id belongs to another topic. An upgrade of the source gives a topic its first id.
@@ -151,7 +151,7 @@ impl Topic {
 
     /// Records the reason why a copy begins later than its source, if it does. Returns true if this is a change.
     pub(super) fn leave_out(&self, partition: &Partition, reason: Option<String>) -> bool {
-        let mut all = lock(&self.left_out);
+        let mut all = self.left_out.lock();
         match reason {
             Some(reason) => all.insert(partition.clone(), reason.clone()) != Some(reason),
             None => all.remove(partition).is_some(),
@@ -163,7 +163,7 @@ impl Topic {
         let item = |(partition, reason): (&Partition, &String)| {
             Item::new(Kind::Partition, partition.to_string(), State::Different).of(&self.name).because(reason)
         };
-        lock(&self.left_out).iter().map(item).collect()
+        self.left_out.lock().iter().map(item).collect()
     }
 
     /// Returns the copy's name if it differs from the source's.
@@ -215,14 +215,14 @@ impl Topic {
 
     /// Records that the task of a partition has ended with a halt that may heal.
     pub(super) fn halted(&self, partition: i32) {
-        lock(&self.halted).insert(partition);
+        self.halted.lock().insert(partition);
     }
 
     /// Revokes a halt of the whole topic. Returns the partitions that need a new task.
     pub(super) fn heal(&self) -> BTreeSet<i32> {
         let may_heal = |end: &mut End| matches!(end, End::Halt(_)) && self.replacement().is_none();
         self.end.send_if_modified(|end| end.take_if(may_heal).is_some());
-        std::mem::take(&mut lock(&self.halted))
+        std::mem::take(&mut self.halted.lock())
     }
 
     pub(super) fn is_promoted(&self) -> bool {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::{Partition, id_text};
 use verbatim_protocol::files::{read_text, read_text_within};
@@ -17,7 +17,6 @@ use super::options::Options;
 use super::planned::Planned;
 use super::redaction::Redaction;
 use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
-use crate::lock;
 
 /// The version of the file format.
 const VERSION: u32 = 3;
@@ -178,7 +177,7 @@ impl Store {
         &self,
         partitions: impl Iterator<Item = &'a Planned>,
     ) -> Result<Vec<Entry>, String> {
-        let mut content = self.content();
+        let mut content = self.content.lock();
         let mut known = std::mem::take(&mut content.partitions);
         for planned in partitions {
             let index = known.iter().position(|entry| entry.is_of(&planned.partition));
@@ -219,7 +218,7 @@ impl Store {
     /// The file cannot be written.
     pub(super) fn write(&self) -> Result<(), String> {
         let Some(path) = &self.path else { return Ok(()) };
-        let content = self.content().clone();
+        let content = self.content.lock().clone();
         write(path, &content).map_err(|error| format!("cannot be written: {error}"))
     }
 
@@ -238,14 +237,10 @@ impl Store {
     }
 
     fn change(&self, partition: &Partition, change: impl FnOnce(&mut Entry)) {
-        let mut content = self.content();
+        let mut content = self.content.lock();
         if let Some(entry) = content.partitions.iter_mut().find(|entry| entry.is_of(partition)) {
             change(entry);
         }
-    }
-
-    fn content(&self) -> MutexGuard<'_, Content> {
-        lock(&self.content)
     }
 }
 

@@ -5,12 +5,13 @@ mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,6 @@ use verbatim_net::client::RegistryUrl;
 
 pub(super) use self::versions::Version;
 use super::login::Login;
-use crate::remote::lock;
 
 /// The limits for a schema with all that it refers to.
 const BYTES_MAX: usize = 2 << 20;
@@ -259,7 +259,7 @@ impl Api {
         reference: Reference,
         known: &Referenced,
     ) -> Result<(Reference, Registered), Failure> {
-        if let Some(found) = lock(known).get(&reference) {
+        if let Some(found) = known.lock().get(&reference) {
             return Ok((reference, found.clone()));
         }
         let missing = || Failure {
@@ -268,7 +268,7 @@ impl Api {
         };
         let found = self.version::<Registered>(&reference.subject, reference.version).await?;
         let found = found.ok_or_else(missing)?.within(split_context(&reference.subject).0);
-        lock(known).insert(reference.clone(), found.clone());
+        known.lock().insert(reference.clone(), found.clone());
         Ok((reference, found))
     }
 
@@ -294,7 +294,7 @@ impl Api {
 
     /// Returns the rest of the time without requests.
     pub(super) fn pause(&self) -> Option<Duration> {
-        THROTTLED.checked_sub(lock(&self.throttled_at).as_ref()?.elapsed())
+        THROTTLED.checked_sub(self.throttled_at.lock().as_ref()?.elapsed())
     }
 
     /// Returns the id of a GUID, preferably in the context of the address.
@@ -333,7 +333,7 @@ impl Api {
                 _ => None,
             };
             if kind == Some(Kind::Throttled) {
-                *lock(&self.throttled_at) = Some(Instant::now());
+                *self.throttled_at.lock() = Some(Instant::now());
             }
             match response.and_then(|(status, body)| Ok(read(status, &body.ok_or_else(Failure::too_large)?)?))
             {

@@ -166,8 +166,8 @@ pub(super) fn parsed(schema: Usable) -> Result<Arc<Schema>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::api::Source;
     use super::*;
+    use crate::registries::api::Source;
 
     fn insert(cache: &mut Cache, id: u32, len: usize, subject: &str) {
         let source = Source { format: "AVRO".to_owned(), text: " ".repeat(len), references: Vec::new() };

@@ -1,12 +1,11 @@
 //! Reads the file with the login again, so that a new password applies without a restart.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use verbatim_net::client::{PropertyError, RegistryLogin};
-
-use crate::remote::lock;
 
 const VALID: Duration = Duration::from_secs(2);
 
@@ -28,7 +27,7 @@ impl Login {
 
     /// Returns the login in the file, or the last one while the file is invalid.
     pub(super) fn current(&self) -> Arc<RegistryLogin> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         let (login, read_at) = last.get_or_insert_with(|| (Arc::new(RegistryLogin::none()), Instant::now()));
         if let Some(file) = self.file.as_ref().filter(|_| read_at.elapsed() > VALID) {
             *read_at = Instant::now();

@@ -8,10 +8,11 @@ mod listing;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout_at};
 use verbatim_engine::registry::{Answer, PATIENCE, Question, Wanted};
@@ -23,9 +24,7 @@ use super::cache::Cache;
 use super::history::Histories;
 use super::saved::Saved;
 use crate::registries::api::Source;
-use crate::registries::lists;
-use crate::registries::lists::Lists;
-use crate::remote::lock;
+use crate::registries::lists::{self, Lists};
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// The number of lanes for plausible ids, among which the topics are spread, and how many of them may repeat a question at once.
@@ -87,7 +86,7 @@ impl Registry {
     }
 
     pub(super) fn used_at(&self) -> Instant {
-        *lock(&self.used_at)
+        *self.used_at.lock()
     }
 
     pub(super) fn problem(&self) -> Option<Problem> {
@@ -97,7 +96,7 @@ impl Registry {
 
     /// Returns true if it has a problem for which a request has failed.
     pub(super) fn holds_records(&self) -> bool {
-        self.problem().is_some() && lock(&self.held_at).is_some_and(|at| at.elapsed() < SHOWN)
+        self.problem().is_some() && self.held_at.lock().is_some_and(|at| at.elapsed() < SHOWN)
     }
 
     /// Returns the answer if it is known, and true if the caller must [refresh](Self::refresh) it.
@@ -107,29 +106,29 @@ impl Registry {
             let subject = question.subject.as_deref().filter(|_| question.wanted == Wanted::EarlierVersions);
             return Some((
                 answer,
-                subject.is_some_and(|subject| lock(&self.histories).take_due(subject, now_ms())),
+                subject.is_some_and(|subject| self.histories.lock().take_due(subject, now_ms())),
             ));
         }
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.lock();
         let now = Instant::now();
-        *lock(&self.used_at) = now;
+        *self.used_at.lock() = now;
         let key = cache.key(question);
         Some((cache.answer(question)?, cache.take_due(&key, now)))
     }
 
     fn answer(&self, question: &Question) -> Option<Answer> {
         match question.wanted {
-            Wanted::Schema => lock(&self.cache).answer(question),
+            Wanted::Schema => self.cache.lock().answer(question),
             Wanted::Version => {
-                let listed = lock(&self.histories).schema(question);
-                listed.or_else(|| lock(&self.cache).answer(question))
+                let listed = self.histories.lock().schema(question);
+                listed.or_else(|| self.cache.lock().answer(question))
             }
             Wanted::EarlierVersions
-                if question.subject.as_ref().is_some_and(|subject| lock(&self.histories).has(subject)) =>
+                if question.subject.as_ref().is_some_and(|subject| self.histories.lock().has(subject)) =>
             {
-                lock(&self.histories).earlier(question)
+                self.histories.lock().earlier(question)
             }
-            _ => lock(&self.lists).answer(question),
+            _ => self.lists.lock().answer(question),
         }
     }
 
@@ -176,13 +175,13 @@ impl Registry {
         let fetched =
             fetched.unwrap_or_else(|_| Err(late())).or_else(|text| self.restore(&question).ok_or(text));
         if fetched.is_err() && !question.cannot_wait && question.wanted != Wanted::Versions {
-            *lock(&self.held_at) = Some(Instant::now());
+            *self.held_at.lock() = Some(Instant::now());
         }
         fetched
     }
 
     fn lane(&self, question: &Question) -> Arc<Semaphore> {
-        let is_plausible = question.id.saturating_sub(PLAUSIBLE_STEP) <= lock(&self.cache).highest_id();
+        let is_plausible = question.id.saturating_sub(PLAUSIBLE_STEP) <= self.cache.lock().highest_id();
         let place = usize::try_from(self.spread.hash_one(&question.topic) % LANES as u64).unwrap_or(0);
         Arc::clone(self.lanes.get(place).filter(|_| is_plausible).unwrap_or(&self.implausible))
     }
@@ -206,8 +205,8 @@ impl Registry {
         sleep(PAUSE).await;
         if !first? && !self.ask(question, true).await? {
             match question.wanted {
-                Wanted::Schema => lock(&self.cache).settle(question.id, asked_ms),
-                _ => lock(&self.lists).insert(question, Vec::new(), asked_ms),
+                Wanted::Schema => self.cache.lock().settle(question.id, asked_ms),
+                _ => self.lists.lock().insert(question, Vec::new(), asked_ms),
             }
         }
         Ok(())
@@ -220,18 +219,18 @@ impl Registry {
             return self.ask_for_ids(question).await;
         }
         let id = question.id;
-        let former = lock(&self.cache).key(question);
+        let former = self.cache.lock().key(question);
         let key = if is_last { (id, question.subject.clone().unwrap_or_default()) } else { former.clone() };
         // A cached schema is fetched too, because a registry that was reset gives its id to another one.
         let (found, is_yes) = self.noted(id, self.look_up(&key, question).await)?;
         match found.filter(|_| is_yes || key.1.is_empty()) {
             Some((schema, subjects)) => {
                 self.saved.write(&key, schema.clone().ok().map(|source| (source, subjects.clone())).as_ref());
-                lock(&self.cache).insert(key, schema, subjects);
+                self.cache.lock().insert(key, schema, subjects);
             }
             // What the first question has just returned still serves other subjects.
-            None if is_last && !lock(&self.cache).denies(&former, question) => {
-                lock(&self.cache).forget(&former);
+            None if is_last && !self.cache.lock().denies(&former, question) => {
+                self.cache.lock().forget(&former);
                 self.saved.write::<(Source, BTreeSet<String>)>(&former, None);
             }
             None => {}
@@ -246,7 +245,7 @@ impl Registry {
         let is_yes =
             found.as_ref().is_some_and(|(_, subjects)| wanted.is_none_or(|one| subjects.contains(one)));
         if !is_yes {
-            let known = lock(&self.cache).any_subject(key);
+            let known = self.cache.lock().any_subject(key);
             self.api.check_visible(wanted.or(known.as_deref())).await?;
         }
         Ok((found, is_yes))
@@ -265,7 +264,7 @@ impl Registry {
             _ => self.list_for_deployment(subject).await.map_err(|failure| self.explained(failure).text)?,
         };
         self.saved.write(&lists::key(question), lists::lasts(question, &ids).then_some(&ids));
-        lock(&self.lists).insert(question, ids, asked_ms);
+        self.lists.lock().insert(question, ids, asked_ms);
         Ok(true)
     }
 
@@ -279,22 +278,22 @@ impl Registry {
             for key in [question.subject.clone().unwrap_or_default(), String::new()]
                 .map(|scope| (question.id, scope))
             {
-                if !lock(&self.cache).prolong(&key)
+                if !self.cache.lock().prolong(&key)
                     && let Some((source, subjects)) = self.saved.read(&key)
                 {
-                    lock(&self.cache).insert(key, Ok(source), subjects);
+                    self.cache.lock().insert(key, Ok(source), subjects);
                 }
             }
         } else {
             let ids =
-                lock(&self.lists).of_any_age(question).or_else(|| self.saved.read(&lists::key(question)))?;
-            lock(&self.lists).insert(question, ids, now_ms());
+                self.lists.lock().of_any_age(question).or_else(|| self.saved.read(&lists::key(question)))?;
+            self.lists.lock().insert(question, ids, now_ms());
         }
         self.answer(question).map(drop)
     }
 
     fn failure_within(&self, time: Duration) -> Option<Failure> {
-        lock(&self.failure).clone().filter(|(_, at, _)| at.elapsed() < time).map(|(failure, ..)| failure)
+        self.failure.lock().clone().filter(|(_, at, _)| at.elapsed() < time).map(|(failure, ..)| failure)
     }
 
     fn explained(&self, failure: Failure) -> Failure {
@@ -304,7 +303,7 @@ impl Registry {
     /// Remembers and logs the beginning and the end of failures.
     fn noted<T>(&self, id: u32, result: Result<T, Failure>) -> Result<T, String> {
         let result = result.map_err(|failure| self.explained(failure));
-        let mut last = lock(&self.failure);
+        let mut last = self.failure.lock();
         match &result {
             Err(failure) => {
                 if last.replace((failure.clone(), Instant::now(), id)).is_none() {

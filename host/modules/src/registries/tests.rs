@@ -34,7 +34,7 @@ impl Mock {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 let head: String = lines.take_while(|line| !line.is_empty()).collect();
                 let path = head.split(' ').nth(1).unwrap_or_default();
-                let (status, body) = lock(&responses).get(path).cloned().unwrap_or_else(|| default(path));
+                let (status, body) = responses.lock().get(path).cloned().unwrap_or_else(|| default(path));
                 let body = body.to_string();
                 let response = format!("HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.len());
                 _ = stream.write_all(response.as_bytes());
@@ -44,14 +44,14 @@ impl Mock {
     }
 
     fn set(&self, id: u32, subject: &str, response: (u16, Value)) {
-        lock(&self.responses).extend([
+        self.responses.lock().extend([
             (format!("/schemas/ids/{id}"), response),
             (format!("/schemas/ids/{id}/versions?deleted=true"), (200, json!([{ "subject": subject }]))),
         ]);
     }
 
     fn put(&self, path: &str, body: Value) {
-        lock(&self.responses).insert(path.to_owned(), (200, body));
+        self.responses.lock().insert(path.to_owned(), (200, body));
     }
 
     async fn ask(&self, id: u32, subject: &str) -> Result<Answer, String> {
@@ -88,7 +88,7 @@ async fn a_reference_that_a_lagging_server_lacks_is_asked_for_again() {
     mock.set(1, "s", (200, json!({ "schema": "a", "references": references })));
     assert!(mock.ask(1, "s").await.unwrap_err().contains("lacks a schema"));
     let path = "/subjects/late/versions/1?deleted=true".to_owned();
-    lock(&mock.responses).insert(path, (200, json!({ "schema": "b" })));
+    mock.responses.lock().insert(path, (200, json!({ "schema": "b" })));
     assert!(matches!(mock.ask(1, "s").await, Ok(Answer::Found(_))));
 }
 
@@ -231,7 +231,7 @@ async fn a_deleted_version_is_remembered_through_a_restart() {
         assert_eq!(mock.ask_for(Wanted::EarlierVersions, 0, "s").await, Ok(Answer::Ids(expected)));
     }
     mock.registries = restart();
-    lock(&mock.responses).insert("/subjects/s/versions?deleted=true".to_owned(), (503, Value::Null));
+    mock.responses.lock().insert("/subjects/s/versions?deleted=true".to_owned(), (503, Value::Null));
     assert_eq!(mock.ask_for(Wanted::EarlierVersions, 1, "s").await, Ok(Answer::Ids(vec![1 | 1 << 31])));
     let old = contract::Schema::new(contract::Format::Avro, "old".to_owned(), Vec::new());
     assert_eq!(mock.ask_for(Wanted::Version, 1 | 1 << 31, "s").await, Ok(Answer::Found(Arc::new(old))));

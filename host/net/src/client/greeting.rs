@@ -1,7 +1,5 @@
 //! Opens a connection, and asks the broker for its versions.
 
-use std::sync::PoisonError;
-
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::StrBytes;
 use tokio_rustls::rustls::AlertDescription;
@@ -41,7 +39,7 @@ impl Connection {
 
     async fn greet(mut self, version: i16) -> Result<Self, Failed> {
         let negotiated = within("answer", self.config.connect_max, self.negotiate(version)).await.flatten();
-        let alert = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).alert;
+        let alert = self.waiting.lock().alert;
         self.versions = negotiated.map_err(|error| (error, alert))?;
         Ok(self)
     }

@@ -4,7 +4,8 @@
 
 use std::fmt;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::properties::Secret;
 use crate::scram::ScramMechanism;
@@ -26,7 +27,7 @@ impl Salting {
     }
 
     fn kept_or(&self, inputs: Inputs, derive: impl FnOnce(&Inputs) -> Vec<u8>) -> Vec<u8> {
-        let last = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || self.0.lock();
         if let Some((_, salted)) = last().as_ref().filter(|(its, _)| *its == inputs) {
             return salted.clone();
         }

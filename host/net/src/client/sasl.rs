@@ -3,13 +3,14 @@
 //! rsasl provides PLAIN, SCRAM and OAUTHBEARER. Delegation tokens are not supported, because they need an extension of
 //! SCRAM that it lacks.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::config::SASLConfig;
 use rsasl::mechanisms::scram::properties::{Iterations, Salt, SaltedPassword};
@@ -157,7 +158,7 @@ impl Sasl {
 
     fn user_and_password(&self) -> Option<PresentedCredentials> {
         let Credentials::Password(properties) = &self.credentials else { return None };
-        let renewed = properties.lock().unwrap_or_else(PoisonError::into_inner).renewed();
+        let renewed = properties.lock().renewed();
         password(&renewed.ok()?).ok()
     }
 
@@ -291,7 +292,7 @@ impl Sasl {
             }
             Credentials::Password(properties) => properties,
         };
-        let mut properties = properties.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut properties = properties.lock();
         let renewed = properties.renewed().and_then(|renewed| Ok((password(&renewed)?, renewed)));
         match renewed {
             Ok((shown, renewed)) => {

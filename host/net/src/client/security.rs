@@ -3,10 +3,11 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::channel::Channel;
@@ -37,7 +38,7 @@ pub(super) struct Accepted(Mutex<Arc<(Properties, Security)>>);
 
 impl Accepted {
     pub(super) fn lock(&self) -> MutexGuard<'_, Arc<(Properties, Security)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Keeps the time for which a broker reads no request of a connection, because the client has exceeded a quota (KIP-219).
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use verbatim_protocol::RequestBody;
 
@@ -25,7 +26,7 @@ impl Throttle {
 
     pub(super) fn note(&self, ms: i32) {
         let Ok(ms @ 1..) = u64::try_from(ms) else { return };
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.lock();
         *until = (*until).max(Some(Instant::now() + Duration::from_millis(ms).min(THROTTLE_MAX)));
     }
 
@@ -54,7 +55,7 @@ impl Throttle {
 
     /// Returns the time until the throttle time has been over for this long.
     fn left(&self, more: Duration) -> Option<Duration> {
-        let until = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?.checked_add(more)?;
+        let until = (*self.0.lock())?.checked_add(more)?;
         until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())
     }
 }

@@ -1,9 +1,10 @@
 //! Passes responses, or the end of the connection, to the callers that wait for them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio_rustls::rustls::AlertDescription;
 use verbatim_protocol::frame::{self, FrameError};
@@ -51,7 +52,7 @@ pub(super) async fn read_responses(
             Err(error) => {
                 if let FrameError::Io(error) = &error {
                     let alert = diagnosis::alert(error);
-                    waiting.lock().unwrap_or_else(PoisonError::into_inner).alert = alert;
+                    waiting.lock().alert = alert;
                 }
                 break error.to_string();
             }
@@ -60,7 +61,7 @@ pub(super) async fn read_responses(
         let Some(correlation_id) = response::correlation_id(&frame) else {
             break format!("a response of {} bytes has no correlation id", frame.len());
         };
-        let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = waiting.lock();
         match waiting.responses.remove(&correlation_id) {
             // The caller may have stopped waiting.
             Some(sender) => drop(sender.send(frame)),
@@ -72,12 +73,12 @@ pub(super) async fn read_responses(
 
 /// Marks the connection as closed for the first reason, and wakes all callers that wait.
 pub(super) fn close(waiting: &Mutex<Waiting>, reason: &str) {
-    let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut waiting = waiting.lock();
     waiting.closed.get_or_insert_with(|| reason.to_owned());
     waiting.responses.clear();
 }
 
 pub(super) fn closed(waiting: &Mutex<Waiting>) -> ClientError {
-    let waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    let waiting = waiting.lock();
     ClientError::Closed { reason: waiting.closed.clone().unwrap_or_else(|| ENDED_HERE.to_owned()) }
 }

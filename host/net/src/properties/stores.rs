@@ -9,11 +9,12 @@ mod pkcs12;
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use parking_lot::Mutex;
 
 pub(crate) use self::contents::{Key, StoreContents};
 use self::contents::{Passwords, Unreadable};
@@ -60,7 +61,7 @@ impl<C> Reloaded<C> {
         stores: impl Iterator<Item = &'a Store>,
         load: impl FnOnce() -> Result<C, PropertyError>,
     ) -> Arc<C> {
-        let mut loaded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.0.lock();
         let stamps: Stamps = stores.map(Store::stamp).collect();
         let has_changed = stamps != loaded.stamps;
         if has_changed || loaded.failure.as_ref().is_some_and(|(at, _)| at.elapsed() > RETRY) {
@@ -82,7 +83,7 @@ impl<C> Reloaded<C> {
     }
 
     pub(crate) fn failure(&self) -> Option<PropertyError> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).failure.as_ref().map(|(_, error)| error.clone())
+        self.0.lock().failure.as_ref().map(|(_, error)| error.clone())
     }
 }
 

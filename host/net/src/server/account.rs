@@ -6,9 +6,10 @@
 //!
 //! Clients that have yet to authenticate share a separate, small budget, so that they cannot exhaust that of the others.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -73,7 +74,7 @@ impl Budget {
     }
 
     fn free(&self) -> MutexGuard<'_, usize> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock()
     }
 }
 
@@ -100,7 +101,7 @@ impl Account {
 
     /// Uses another budget from now on. The next reservation also charges it for the memory that is still held.
     pub(super) fn move_to(&self, budget: &Arc<Budget>) {
-        let mut holding = self.holding();
+        let mut holding = self.holding.lock();
         holding.budget.give(holding.drawn);
         holding.budget = Arc::clone(budget);
         holding.drawn = 0;
@@ -124,7 +125,7 @@ impl Account {
         if self.try_draw(bytes) {
             return Ok(());
         }
-        let budget = Arc::clone(&self.holding().budget);
+        let budget = Arc::clone(&self.holding.lock().budget);
         let _waiting = budget.waiting.try_acquire().map_err(|_| NoRoom::Crowded(bytes))?;
         self.draw(bytes, usize::MAX, wait).await
     }
@@ -150,7 +151,7 @@ impl Account {
     }
 
     fn try_draw(&self, bytes: usize) -> bool {
-        let mut holding = self.holding();
+        let mut holding = self.holding.lock();
         let own = holding.own.saturating_add(bytes);
         let more = own.saturating_sub(FREE_BYTES).saturating_sub(holding.drawn);
         if more > 0 && !holding.budget.take(holding.drawn, more) {
@@ -162,7 +163,7 @@ impl Account {
     }
 
     pub(super) fn give(&self, bytes: usize) {
-        let mut holding = self.holding();
+        let mut holding = self.holding.lock();
         holding.own = holding.own.saturating_sub(bytes);
         let spare = holding.drawn.saturating_sub(holding.own.saturating_sub(FREE_BYTES));
         holding.drawn = holding.drawn.saturating_sub(spare);
@@ -172,17 +173,13 @@ impl Account {
     }
 
     fn own(&self) -> usize {
-        self.holding().own
-    }
-
-    fn holding(&self) -> MutexGuard<'_, Holding> {
-        self.holding.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holding.lock().own
     }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
-        let holding = self.holding();
+        let holding = self.holding.lock();
         holding.budget.give(holding.drawn);
     }
 }

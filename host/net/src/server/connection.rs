@@ -2,10 +2,11 @@
 //! joined by a bounded queue.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use verbatim_protocol::api::ApiKey;
@@ -181,7 +182,7 @@ impl Mute {
         if mute.is_zero() {
             return;
         }
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.lock();
         *until = (*until).max(Some(after(mute)));
     }
 
@@ -193,7 +194,7 @@ impl Mute {
     }
 
     fn until(&self) -> Option<Instant> {
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.lock();
         *until = until.filter(|until| *until > Instant::now());
         *until
     }
@@ -214,13 +215,13 @@ impl IdleTracker {
 
     /// Counts an admitted request.
     pub(super) fn begin(&self) {
-        let mut beat = self.beat();
+        let mut beat = self.0.lock();
         beat.under_way = beat.under_way.saturating_add(1);
     }
 
     /// Counts an answered request.
     pub(super) fn end(&self) {
-        let mut beat = self.beat();
+        let mut beat = self.0.lock();
         beat.under_way = beat.under_way.saturating_sub(1);
         beat.quiet_since = Instant::now();
     }
@@ -228,15 +229,11 @@ impl IdleTracker {
     /// Returns the remaining time for which the connection may be idle. This is the full time while there are
     /// unanswered requests.
     pub(super) fn idle_left(&self, idle_max: Duration) -> Duration {
-        let beat = self.beat();
+        let beat = self.0.lock();
         match beat.under_way {
             0 => idle_max.saturating_sub(beat.quiet_since.elapsed()),
             _ => idle_max,
         }
-    }
-
-    fn beat(&self) -> MutexGuard<'_, Beat> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

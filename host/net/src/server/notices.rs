@@ -1,8 +1,8 @@
 //! Limits the rate of log messages about peers.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Number of messages that are permitted at once.
@@ -28,7 +28,7 @@ impl Notices {
 
     /// Returns `Some` if a message may be logged now, with the number of messages omitted before it, if any.
     pub(super) fn next(&self) -> Option<Option<u64>> {
-        let mut said = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said = self.0.lock();
         let seconds = said.counted.elapsed().as_secs() / INTERVAL.as_secs().max(1);
         if seconds > 0 {
             said.left = said.left.saturating_add(u32::try_from(seconds).unwrap_or(BURST)).min(BURST);

@@ -10,6 +10,7 @@ use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use verbatim_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest, GroupId, JoinGroupRequest};
 
 use crate::cluster::link::ClusterLink;
+use crate::ignored::Ignored as _;
 
 const BROKER: i8 = 4;
 pub(crate) const SESSION_MIN: &str = "group.min.session.timeout.ms";
@@ -63,8 +64,12 @@ impl ClusterLink {
             .with_resource_name(broker.to_string().into())
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let response =
-            self.cluster.call_broker(broker, "DescribeConfigs", 1, &request, |_| 0).await.unwrap_or_default();
+        let response = self
+            .cluster
+            .call_broker(broker, "DescribeConfigs", 1, &request, |_| 0)
+            .await
+            .ignored("the configs of a broker are unknown")
+            .unwrap_or_default();
         let configs = response.results.into_iter().flat_map(|result| result.configs);
         configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))).collect()
     }
@@ -75,7 +80,7 @@ impl ClusterLink {
             .with_client_software_version(env!("CARGO_PKG_VERSION").into());
         let response =
             self.cluster.call_any("ApiVersions", 0, &request, |response| response.error_code).await;
-        let all = response.unwrap_or_default().api_keys;
+        let all = response.ignored("the versions of a cluster are unknown").unwrap_or_default().api_keys;
         all.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect()
     }
 

@@ -1,11 +1,12 @@
 //! The connections to one of the two clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Partition, TopicInfo};
 use verbatim_mirror::direct::Copies;
 use verbatim_net::client::Connection;
@@ -17,7 +18,6 @@ use verbatim_protocol::shape::Message;
 
 use crate::cluster::coordinators::{KeyType, find_coordinators};
 use crate::cluster::store::Store;
-use crate::lock;
 
 /// The time limit of a request. A frozen broker must not use up a lease.
 const RESPONSE_MAX: Duration = Duration::from_secs(5);
@@ -132,14 +132,14 @@ impl ClusterLink {
         request: &impl Encodable,
         shape: Message,
     ) -> anyhow::Result<A> {
-        let open = lock(&self.connections).get(&node).filter(|open| !open.is_closed()).cloned();
+        let open = self.connections.lock().get(&node).filter(|open| !open.is_closed()).cloned();
         let connection = match open {
             Some(open) => open,
             None => Arc::new(self.with_address(self.cluster.connect_to(node).await)?),
         };
-        lock(&self.connections).insert(node, Arc::clone(&connection));
+        self.connections.lock().insert(node, Arc::clone(&connection));
         connection.call_unlisted((key, 0), request, shape).await.map_err(|error| {
-            lock(&self.connections).remove(&node);
+            self.connections.lock().remove(&node);
             anyhow!("broker {node} of {}: {error}", self.address())
         })
     }

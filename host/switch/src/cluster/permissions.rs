@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::cluster::{Cluster, ClusterError};
@@ -19,6 +18,7 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::{ApiKey, ErrorCode};
 
 use crate::cluster::coordinators::{KeyType, find_coordinators};
+use crate::records::replies::{Need, Permission};
 
 /// The operations on topics, with their numbers.
 pub(crate) const READ: (&str, u32) = ("Read", 3);
@@ -28,21 +28,6 @@ pub(crate) const DESCRIBE: (&str, u32) = ("Describe", 8);
 const HEARTBEATS_MAX: usize = 16;
 const UNUSED_TOPIC: &str = "verbatim-asks-for-a-permission";
 const WRITE_TIMEOUT_MS: i32 = 1_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Permission {
-    Read,
-    Write,
-    Group,
-    Transaction,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Need {
-    pub(crate) permission: Permission,
-    pub(crate) name: String,
-}
 
 pub(crate) async fn denied_topics(
     user: &Cluster,

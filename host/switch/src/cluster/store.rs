@@ -37,18 +37,18 @@ mod topic;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition};
 pub use verbatim_client::table::Entry;
-use verbatim_client::table::register::{Proposal, proposal_key, step_of};
+use verbatim_client::table::register::{Proposal, step_of};
 use verbatim_client::table::{self, Position, Tail, Turns};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
@@ -57,10 +57,8 @@ pub(crate) use self::content::{
     ACCEPTED, ANNOUNCED, Content, LAST_REPORTS, OTHER_ERA, REGISTRATIONS, STANDBY, is_rule,
 };
 use self::content::{Changes, Record};
-use crate::lock;
-
-/// The size of a batch, unless one record is larger.
-pub(crate) const BATCH_BYTES: usize = 512 << 10;
+use crate::ignored::Ignored as _;
+use crate::records::encoding::{BATCH_BYTES, decode, proposal};
 
 #[derive(Debug)]
 pub(crate) struct Store {
@@ -104,7 +102,7 @@ impl Store {
 
     /// Returns the topic as it was read last.
     pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
-        lock(&self.content)
+        self.content.lock()
     }
 
     /// Reads all records that were acknowledged before this call, unless the content says that the leader lags.
@@ -196,7 +194,9 @@ impl Store {
 
     /// Opens the connection for writes, so that the first one need not wait for it. That write reports any error.
     pub(crate) async fn connect_for_writes(&self) {
-        _ = table::offset(&self.writing, &partition(), At::Earliest).await;
+        table::offset(&self.writing, &partition(), At::Earliest)
+            .await
+            .ignored("the connection for writes is not open yet");
     }
 
     /// Writes like [`Self::write`], but shares a request with concurrent callers. The records may be split between two
@@ -305,28 +305,6 @@ impl Store {
             _ => anyhow!("cannot use the topic {GATEWAYS_TOPIC} at {address}: {cause}"),
         }
     }
-}
-
-pub(crate) fn entry(key: String, value: &impl Serialize) -> Entry {
-    (key, Some(serde_json::to_vec(value).unwrap_or_default().into()))
-}
-
-/// Returns the record that proposes the value of a register's step.
-pub(crate) fn proposal(register: &str, step: u64, value: &impl Serialize) -> Entry {
-    entry(proposal_key(register, step), value)
-}
-
-/// Returns the records of a value that may be too large for one.
-pub(crate) fn pieces(prefix: &str, value: &impl Serialize) -> anyhow::Result<Vec<Entry>> {
-    let whole = Bytes::from(serde_json::to_vec(value)?);
-    let pieces = whole.chunks(BATCH_BYTES).enumerate();
-    Ok(pieces.map(|(number, piece)| (format!("{prefix}{number:06}"), Some(whole.slice_ref(piece)))).collect())
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> anyhow::Result<T> {
-    serde_json::from_slice(value).with_context(|| {
-        format!("the record {key} in {GATEWAYS_TOPIC} is damaged, or needs a later release of Verbatim")
-    })
 }
 
 fn partition() -> Partition {

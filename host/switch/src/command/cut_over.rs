@@ -25,11 +25,12 @@ mod trials;
 mod wave;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
@@ -45,20 +46,21 @@ use self::gap::Gap;
 use self::trials::Affected;
 pub use self::trials::Tried;
 use crate::cluster::link::ClusterLink;
+use crate::cluster::settlement;
 use crate::command::given_up::GivenUp;
 use crate::command::leaving::Leaving;
 use crate::command::movement::Movement;
 use crate::command::survey::{Scope, Survey};
 use crate::command::waves::Waves;
 use crate::gateway::gate::only_while;
+use crate::ignored::{self, Ignored as _};
+use crate::named;
 use crate::records::moving_set::MovingSet;
 use crate::records::placement::{Placement, Template};
 use crate::records::report::Report;
 use crate::records::route::{Placed, Route, Stage};
-use crate::records::settlement;
 use crate::records::usage::Resource;
 use crate::verdicts::Clusters;
-use crate::{lock, named};
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// The time in which an attempt must end despite errors, and in which gateways report a change.
@@ -128,17 +130,17 @@ impl CutOver {
 
     /// Returns the reason for which the running step waits.
     pub fn waits_for(&self) -> Option<String> {
-        lock(&self.progress).waits_for.clone()
+        self.progress.lock().waits_for.clone()
     }
 
     /// Returns the longest hold of this attempt.
     pub fn hold_max(&self) -> Duration {
-        Duration::from_millis(lock(&self.progress).route.attempt.hold_ms)
+        Duration::from_millis(self.progress.lock().route.attempt.hold_ms)
     }
 
     /// Returns the time from the beginning of the hold to its limit.
     pub fn hold_time(&self) -> Option<std::ops::Range<Instant>> {
-        let progress = lock(&self.progress);
+        let progress = self.progress.lock();
         progress.held.map(|held| held..held + Duration::from_millis(progress.route.attempt.hold_ms))
     }
 
@@ -327,16 +329,18 @@ impl CutOver {
     /// Ends the hold after this command has promoted all copies through `copies`, which has read their states. Returns
     /// true if the clients have moved.
     pub async fn switch(&self, copies: &Copies) -> anyhow::Result<bool> {
-        let route = lock(&self.progress).route.clone();
+        let route = self.progress.lock().route.clone();
         // `settle` repeats this if it fails.
-        _ = settlement::conclude(&self.home, (&self.target, copies), &route).await;
+        settlement::conclude(&self.home, (&self.target, copies), &route)
+            .await
+            .ignored("the hold has not ended at the first try");
         self.settle().await
     }
 
     /// Ends this command's attempt, or one of the same applications that awaits a promotion. Returns true if they have moved.
     pub fn settle(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
         Box::pin(async move {
-            let own = lock(&self.progress).route.attempt.id.clone();
+            let own = self.progress.lock().route.attempt.id.clone();
             let begun = Instant::now();
             let once = || async {
                 let route = self.home.read_route().await?;
@@ -355,7 +359,10 @@ impl CutOver {
                     Ok(Some(have_moved)) => return Ok(have_moved),
                     Ok(None) => {}
                     Err(error) if begun.elapsed() > PATIENCE => return Err(error),
-                    Err(_) => sleep(PAUSE).await,
+                    Err(error) => {
+                        ignored::log("the attempt has not ended yet", &error);
+                        sleep(PAUSE).await;
+                    }
                 }
             }
         })
@@ -369,6 +376,6 @@ impl CutOver {
     }
 
     pub fn set_waits_for(&self, reason: Option<String>) {
-        lock(&self.progress).waits_for = reason;
+        self.progress.lock().waits_for = reason;
     }
 }

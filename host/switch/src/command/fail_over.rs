@@ -24,16 +24,16 @@ use verbatim_protocol::names::GATEWAYS_TOPIC;
 pub use self::losses::Losses;
 use self::reports::Reports;
 use crate::cluster::link::ClusterLink;
-use crate::cluster::store::{Entry, pieces};
+use crate::cluster::store::Entry;
+use crate::cluster::stored::standby::{difference, with_origin};
 use crate::command::remedy::Remedy;
 use crate::gateway::producer_ids::ERA_MAX;
 use crate::listed;
-use crate::records::handover::ERAS;
-use crate::records::handover::Handover;
+use crate::records::encoding::pieces;
+use crate::records::handover::{ERAS, Handover};
 use crate::records::placement::{MovedSet, Placement};
 use crate::records::report::Report;
 use crate::records::route::{Arrival, Placed, Route, Stage, Timeline};
-use crate::records::standby::{difference, with_origin};
 use crate::records::usage::Resource;
 use crate::timings::timings;
 
@@ -84,6 +84,8 @@ impl FailOver<'_> {
                 }
                 self.ensure_lost().await?;
                 let called = Reports::collect(self, &route).await?;
+                let silent = listed(called.silent.iter().flatten());
+                tracing::info!(reports = called.reports.len(), silent, "the gateways' last reports are read");
                 // A wave's clients use the target only after the survivor's route has left `Promoting`.
                 let is_unused = called.is_complete() && called.reports.is_empty()
                     || route.stage == Stage::Promoting && !route.attempt.moving_set.moves_route();
@@ -212,12 +214,14 @@ impl FailOver<'_> {
         self.store_losses(route, era, &losses).await?;
         let skipped = self.survivor.copies.skip_to(&losses.ends()).await;
         skipped.map_err(anyhow::Error::msg).context("cannot use up the lost offsets")?;
+        tracing::info!(era, partitions = losses.ends().len(), "the lost offsets are used up");
         let restored = commits::restore(self.survivor, &losses, self.assurances.reuses_offsets).await;
         losses.groups_ahead = restored.context("cannot restore the saved commits")?;
         if !losses.groups_ahead.is_empty() {
             self.store_losses(route, era, &losses).await?;
         }
         placeholders::make_ordinary(self.survivor, &losses.empty_topics).await?;
+        tracing::info!(era, "the saved commits are restored, and the placeholders are ordinary topics");
         let copy = Some(self.survivor.standby_of(&source)).filter(|rules| !rules.is_empty());
         if let Some(rules) = called.newer_rules().or(copy).filter(|_| waves.is_none()) {
             self.write(route, &with_origin(&source, difference(self.survivor.rules(), rules))).await?;

@@ -9,7 +9,7 @@ use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use crate::cluster::link::ClusterLink;
-use crate::records::placeholders::PLACEHOLDERS;
+use crate::cluster::placeholders::PLACEHOLDERS;
 use crate::records::usage::Resource;
 
 #[derive(Debug)]

@@ -12,6 +12,7 @@ use crate::gateway::era::Era;
 use crate::gateway::eras::Eras;
 use crate::records::accesses::OTHERS;
 use crate::records::failures::{INVOCATION, Invocation};
+use crate::records::moving_set::Location;
 use crate::records::usage::Resource;
 
 /// The most topics and groups that a command names.
@@ -57,7 +58,7 @@ impl Eras {
         }));
         let invocation = home.store.get::<Invocation>(INVOCATION);
         let is_at_old = invocation.as_ref().is_some_and(|last| era.link.id.get() == Some(&last.old_cluster));
-        let way = situation.way_back(application, extents, self.is_away(era));
+        let way = situation.way_back(application, extents, self.location(era));
         let Way { is_back, wave } = way.unwrap_or(Way { is_back: !is_at_old, wave: Vec::new() });
 
         let mut arguments = Vec::from_iter(is_back.then(|| "--back".to_owned()));
@@ -83,7 +84,7 @@ impl Eras {
 
 impl Situation {
     /// Chooses the smallest movement that a command accepts. Returns `None` if everything has moved at once.
-    fn way_back(&self, application: &str, extents: &[Extent], is_away: bool) -> Option<Way> {
+    fn way_back(&self, application: &str, extents: &[Extent], location: Location) -> Option<Way> {
         let placement = &self.placement;
         let is_divided = placement.division.is_some();
         let is_complete = !is_divided && placement.last_return.is_none();
@@ -91,9 +92,9 @@ impl Situation {
             return None;
         }
         let mut names = self.needed(application, extents);
-        names.retain(|(resource, name)| placement.owner(*resource, name).is_away == is_away);
+        names.retain(|(resource, name)| placement.owner(*resource, name).location() == location);
         let is_total = extents.contains(&Extent::Everything);
-        let is_back = is_away || is_complete;
+        let is_back = location == Location::Away || is_complete;
         // After the last wave, nothing returns by name.
         let named = (!is_complete && !is_total).then(|| self.by_name(application, &names, is_back));
         let wave = named.flatten().unwrap_or_else(|| match is_back {

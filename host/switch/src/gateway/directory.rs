@@ -1,18 +1,20 @@
 //! The topics of both clusters between two waves. Gives each its placeholder, and knows the ids of both.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use verbatim_client::cluster::{ClusterError, TopicInfo, Topics};
 
 use crate::cluster::link::ClusterLink;
+use crate::cluster::placeholders::{Failures, Listing};
 use crate::gateway::eras::Eras;
-use crate::lock;
-use crate::records::placeholders::{Failures, Listing};
+use crate::ignored::Ignored as _;
+use crate::records::moving_set::Location;
 
 const LIST_MAX: Duration = Duration::from_secs(6);
 
@@ -29,19 +31,21 @@ pub struct Directory {
 
 impl Directory {
     /// Returns true if no broker of a cluster has answered the last time.
-    pub fn is_silent(&self, is_away: bool) -> bool {
+    pub fn is_silent(&self, location: Location) -> bool {
         let [home, away] = &self.is_silent;
-        if is_away { away } else { home }.load(Relaxed)
+        if location == Location::Away { away } else { home }.load(Relaxed)
     }
 
     /// Returns the name for an id of either cluster, or one that clients know.
     pub fn name_of(&self, eras: &Eras, id: u128) -> Option<String> {
         let mut ids = [id].into_iter().chain(eras.all().filter_map(|era| era.topic_ids.get(&id).copied()));
-        ids.find_map(|id| lock(&self.listings).iter().find_map(|listing| listing.names.get(&id).cloned()))
+        ids.find_map(|id| self.listings.lock().iter().find_map(|listing| listing.names.get(&id).cloned()))
     }
 
-    pub fn id_of(&self, topic: &str, is_away: bool) -> Option<u128> {
-        Some(lock(&self.listings).get(usize::from(is_away))?.topics.get(topic)?.id.as_u128())
+    pub fn id_of(&self, topic: &str, location: Location) -> Option<u128> {
+        let [home, away] = &*self.listings.lock();
+        let listing = if location == Location::Away { away } else { home };
+        Some(listing.topics.get(topic)?.id.as_u128())
     }
 
     pub(crate) fn expect_new_ids(&self) {
@@ -50,10 +54,12 @@ impl Directory {
 
     /// Learns the ids of the placeholders whose renewal has just ended.
     pub async fn follow_renewals(&self, eras: &Eras) {
-        if self.expects_new_ids.load(Relaxed) && !self.is_silent(true) && eras.rest.link.renewals().is_empty()
+        if self.expects_new_ids.load(Relaxed)
+            && !self.is_silent(Location::Away)
+            && eras.rest.link.renewals().is_empty()
         {
             // The status page reports a cluster that does not answer.
-            _ = self.refresh(eras).await;
+            self.refresh(eras).await.ignored("the ids of renewed placeholders are still unknown");
         }
     }
 
@@ -68,7 +74,7 @@ impl Directory {
         let [at_home, at_away] = &self.is_silent;
         let are_ids_final = eras.rest.link.renewals().is_empty();
         let (ours, theirs) = tokio::join!(list(&eras.rest.link, at_home), list(away, at_away));
-        *lock(&self.listings) = [ours?, theirs?];
+        *self.listings.lock() = [ours?, theirs?];
         *last = Some(begun);
         self.expects_new_ids.store(!are_ids_final, Relaxed);
         Ok(())
@@ -81,7 +87,7 @@ impl Directory {
             return Ok(Failures::new());
         };
         self.refresh(eras).await?;
-        let [ours, theirs] = lock(&self.listings).clone();
+        let [ours, theirs] = self.listings.lock().clone();
         // Read the claims after the listings: a topic is claimed before it is created, so no listed topic lacks its
         // claim.
         home.read_claims().await?;

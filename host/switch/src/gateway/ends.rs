@@ -1,12 +1,11 @@
 //! The highest offsets that the clients of a gateway have learned. If their cluster is lost, nothing else knows how far its logs went.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::lock;
 use crate::records::last_report::TopicEnds;
 
 /// The time after which a topic that no response has named is forgotten, as its use is.
@@ -34,7 +33,7 @@ impl Ends {
     }
 
     fn update(&self, topic: &str, change: impl FnOnce(&mut TopicEnds)) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let now = Instant::now();
         let (known, named) = match all.get_mut(topic) {
             Some(found) => found,
@@ -45,11 +44,11 @@ impl Ends {
     }
 
     pub(crate) fn forget_old(&self) {
-        lock(&self.0).retain(|_, (_, named)| named.elapsed() < KEPT);
+        self.0.lock().retain(|_, (_, named)| named.elapsed() < KEPT);
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, TopicEnds> {
-        lock(&self.0).iter().map(|(topic, (known, _))| (topic.clone(), known.clone())).collect()
+        self.0.lock().iter().map(|(topic, (known, _))| (topic.clone(), known.clone())).collect()
     }
 }
 

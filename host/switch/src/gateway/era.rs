@@ -1,9 +1,10 @@
 //! The time between two switches of an application.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
@@ -12,7 +13,6 @@ use verbatim_protocol::clock::now_ms;
 use crate::cluster::link::ClusterLink;
 use crate::gateway::ends::Ends;
 use crate::gateway::stayed::Stayed;
-use crate::lock;
 use crate::records::handover::{Handover, Leader, Transactor};
 use crate::records::route::{Arrival, Route};
 use crate::records::saved_commits::Commits;
@@ -114,7 +114,7 @@ impl Era {
     /// Returns the broker that has led a partition since the switch, as far as this process knows.
     pub fn leader(&self, topic: &str, index: i32) -> Option<Leader> {
         let leader = *self.handover.leaders.get(topic)?.get(usize::try_from(index).ok()?)?;
-        let reelected = lock(&self.reelected);
+        let reelected = self.reelected.lock();
         (reelected.is_empty() || !reelected.contains(&Partition { topic: topic.to_owned(), index }))
             .then_some(leader)
     }
@@ -122,7 +122,7 @@ impl Era {
     /// Leaves it to the clients to find the leader of a partition.
     pub fn forget_leader(&self, topic: &str, index: i32) {
         if self.leader(topic, index).is_some() {
-            lock(&self.reelected).insert(Partition { topic: topic.to_owned(), index });
+            self.reelected.lock().insert(Partition { topic: topic.to_owned(), index });
         }
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::link::ClusterLink;
 use crate::gateway::era::Era;
 use crate::records::accesses::Operation;
 use crate::records::handover::Handover;
-use crate::records::moving_set::Owner;
+use crate::records::moving_set::{Location, Owner};
 use crate::records::placement::{Division, MovedSet, Placement};
 use crate::records::route::{Placed, Route};
 use crate::records::usage::Resource;
@@ -118,6 +118,10 @@ impl Eras {
         !Arc::ptr_eq(&era.link, &self.rest.link)
     }
 
+    pub fn location(&self, era: &Era) -> Location {
+        if self.is_away(era) { Location::Away } else { Location::Home }
+    }
+
     pub fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<Era>> {
         [&self.rest].into_iter().chain(self.of_moved_sets.values())
     }
@@ -133,9 +137,9 @@ impl Eras {
     }
 
     /// Returns the names of one cluster that clients have used within a week.
-    pub(crate) fn used(&self, resource: Resource, is_away: bool) -> BTreeSet<String> {
+    pub(crate) fn used(&self, resource: Resource, location: Location) -> BTreeSet<String> {
         let mut used = self.rest.link.used_since(resource, 0);
-        used.retain(|name| self.owner(resource, name).is_away == is_away);
+        used.retain(|name| self.owner(resource, name).location() == location);
         used
     }
 

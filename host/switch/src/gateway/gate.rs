@@ -10,10 +10,11 @@
 
 mod in_flight;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
@@ -21,9 +22,8 @@ use self::in_flight::{InFlight, Ticket};
 use crate::gateway::era::Era;
 use crate::gateway::eras::Eras;
 use crate::gateway::successors::Successors;
-use crate::lock;
 use crate::mutant::Mutant;
-use crate::records::moving_set::MovingSet;
+use crate::records::moving_set::{Location, MovingSet};
 use crate::records::route::{Route, Stage};
 use crate::records::usage::Resource;
 use crate::timings::timings;
@@ -210,7 +210,7 @@ impl Gate {
             let stage = pass.stage;
             let waits = stage == Stage::Draining
                 || stage == Stage::Preparing
-                    && arrived.elapsed() < lock(&self.successors).delay(transactional_id);
+                    && arrived.elapsed() < self.successors.lock().delay(transactional_id);
             if !waits
                 || Box::pin(
                     pass.eras
@@ -220,7 +220,7 @@ impl Gate {
                 )
                 .await
             {
-                lock(&self.successors).admit(transactional_id);
+                self.successors.lock().admit(transactional_id);
                 return pass;
             }
             drop(pass);
@@ -262,13 +262,14 @@ impl Gate {
         _ = self.state.subscribe().wait_for(|state| pass.subject.has_moved(&pass.eras, &state.eras)).await;
     }
 
-    /// Returns `None` unless clients use both clusters, now or after the present attempt. Returns true if the cluster
-    /// that now has the route will then be the one without it.
-    pub fn next_away(&self) -> Option<bool> {
+    /// Returns where the cluster is now that lacks the route after the present attempt, if clients use both clusters now
+    /// or then.
+    pub fn next_away(&self) -> Option<Location> {
         let state = self.state.borrow();
         let is_expected = state.stage != Stage::Serving && state.moving_set.is_by_owner();
-        (state.eras.away.is_some() || is_expected)
-            .then(|| state.eras.away.is_none() && state.moving_set.moves_route())
+        let loses_route = state.eras.away.is_none() && state.moving_set.moves_route();
+        let location = if loses_route { Location::Home } else { Location::Away };
+        (state.eras.away.is_some() || is_expected).then_some(location)
     }
 
     pub(crate) async fn until_preparing(&self, is_preparing: bool) {
@@ -294,7 +295,7 @@ impl Gate {
         self.state.send_if_modified(|state| {
             let is_new = (state.step, state.stage) != (route.step, route.stage);
             if is_new {
-                lock(&self.successors).follow(route);
+                self.successors.lock().follow(route);
                 state.in_flight.begin_step();
                 state.step = route.step;
                 state.stage = route.stage;

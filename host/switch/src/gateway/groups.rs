@@ -21,8 +21,7 @@ pub(crate) use self::seats::Seat;
 use crate::cluster::store::Current;
 use crate::gateway::era::{Era, Settled};
 use crate::gateway::spares::Spares;
-use crate::records::handover::ERAS;
-use crate::records::handover::{Group, Member};
+use crate::records::handover::{ERAS, Group, Member};
 
 /// The protocol type of consumers, with either group protocol.
 pub(crate) const CONSUMER: &str = "consumer";
@@ -147,12 +146,25 @@ impl<'a> MovedGroup<'a> {
             }
             sleep(INTERVAL).await;
         }
+        let group = self.group.id.as_str();
+        match self.settled() {
+            Some(Settled::Dissolved { problem: Some(problem) }) => {
+                tracing::warn!(group, problem, "a group continues at its last commits")
+            }
+            Some(Settled::Dissolved { problem: None }) => {
+                tracing::debug!(group, "a group has moved, and its members join again")
+            }
+            _ => tracing::debug!(group, "a group has moved with its members"),
+        }
     }
 }
 
 /// Does the part of the gateway with this id, until all groups are settled.
 pub(crate) async fn settle_all(era: &Era, gateway: &str, seats: &Spares<Seat>) {
     let turns = Semaphore::new(REBUILT_MAX);
-    join_all(Vec::from_iter(era.unsettled().into_iter().map(|group| group.settle(gateway, &turns, seats))))
-        .await;
+    let due = Vec::from_iter(era.unsettled().into_iter().map(|group| group.settle(gateway, &turns, seats)));
+    let groups = join_all(due).await.len();
+    if groups > 0 {
+        tracing::info!(groups, switches = era.number, "all groups of the switch have moved");
+    }
 }

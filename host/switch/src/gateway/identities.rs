@@ -9,14 +9,13 @@ use verbatim_client::cluster::Partition;
 
 use crate::gateway::era::Era;
 use crate::gateway::producer_ids::{self, ASSIGNED_MAX, is_carried};
-use crate::lock;
 use crate::mutant::Mutant;
 use crate::records::handover::{Identity, NextSequence, Sequences, Transactor};
 
 impl Era {
     /// Returns the producer that had this transactional id at the switch.
     pub fn transactor(&self, transactional_id: &str) -> Option<Arc<Transactor>> {
-        let mut known = lock(&self.transactors);
+        let mut known = self.transactors.lock();
         if !known.contains_key(transactional_id) {
             let idle = self.link.store.get(&format!("{}{transactional_id}", self.handover.idle.as_ref()?))?;
             known.insert(transactional_id.to_owned(), Arc::new(idle));

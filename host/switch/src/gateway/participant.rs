@@ -17,12 +17,13 @@ mod releasing;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -37,21 +38,21 @@ pub use self::login::Login;
 use self::outlook::Outlook;
 pub use self::refusals::Refusal;
 pub use self::registration::Applied;
+use super::usage::Usage;
 use crate::applications::Client;
 use crate::cluster::link::ClusterLink;
+use crate::cluster::settlement;
 use crate::gateway::directory::Directory;
 use crate::gateway::era::Era;
 use crate::gateway::gate::Gate;
 use crate::gateway::groups::{self, Seat};
 use crate::gateway::spares::Spares;
-use crate::lock;
+use crate::ignored::Ignored as _;
 use crate::mutant::Mutant;
 use crate::records::failures::FailureReport;
 use crate::records::handover::Handover;
 use crate::records::report::{Aliases, Checked, Peer};
 use crate::records::route::{Route, Stage};
-use crate::records::settlement;
-use crate::records::usage::Usage;
 use crate::timings::timings;
 
 /// The intervals between two looks at a route: usually, around a switch, and while clients wait.
@@ -142,6 +143,10 @@ impl Participant {
         }
     }
 
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Returns true if the clients use the second cluster in this era.
     pub fn is_second(&self, era: &Era) -> bool {
         !Arc::ptr_eq(&era.link, &self.first)
@@ -158,7 +163,7 @@ impl Participant {
     }
 
     pub fn describe(&self, presence: Presence) {
-        *lock(&self.presence) = presence;
+        *self.presence.lock() = presence;
     }
 
     pub fn peers(&self) -> Vec<Peer> {
@@ -166,11 +171,11 @@ impl Participant {
     }
 
     pub fn task_errors(&self) -> TaskErrors {
-        TaskErrors { unserved_wave: self.gate.eras().failure.clone(), ..lock(&self.task_errors).clone() }
+        TaskErrors { unserved_wave: self.gate.eras().failure.clone(), ..self.task_errors.lock().clone() }
     }
 
     pub fn holds(&self) -> Holds {
-        lock(&self.holds).clone()
+        self.holds.lock().clone()
     }
 
     /// Returns the reason why the gateway has no lease.
@@ -193,7 +198,7 @@ impl Participant {
 
     /// Returns the reasons against a switch.
     pub fn problems(&self) -> Vec<String> {
-        lock(&self.checked).iter().flat_map(|checked| checked.problems.clone()).collect()
+        self.checked.lock().iter().flat_map(|checked| checked.problems.clone()).collect()
     }
 
     /// Follows the route from cluster to cluster.
@@ -252,8 +257,8 @@ impl Participant {
         apply_rules: &mut ApplyRules<'_>,
     ) -> Infallible {
         let there = other.map(AsRef::as_ref);
-        *lock(&self.checked) = None;
-        *lock(&self.task_errors) = TaskErrors::default();
+        *self.checked.lock() = None;
+        *self.task_errors.lock() = TaskErrors::default();
         let (due, registrations) = watch::channel(None);
         let following =
             Following { own: self, here, there: other, apply_rules, due, unregistered_since: None };
@@ -280,10 +285,14 @@ impl Participant {
             sleep(WATCH_INTERVAL).await;
             here.store.find_leader().await;
             // A failed read is reported anyway.
-            if here.record_loss().await.is_ok()
+            if here
+                .record_loss()
+                .await
+                .ignored("it is unknown whether the gateways' topic has lost records")
+                .is_some()
                 && let Ok(defect) = here.store.defect().await
             {
-                lock(&self.task_errors).unsafe_topic = defect;
+                self.task_errors.lock().unsafe_topic = defect;
             }
         }
     }
@@ -304,8 +313,12 @@ impl Participant {
         loop {
             // The command reports a cluster that does not describe its groups.
             let seats = || {
-                Box::pin(async { Seat::of_attempt(here, there).await.unwrap_or_default() })
-                    as BoxFuture<'_, _>
+                Box::pin(async {
+                    Seat::of_attempt(here, there)
+                        .await
+                        .ignored("the connections for moving groups are not opened before the hold")
+                        .unwrap_or_default()
+                }) as BoxFuture<'_, _>
             };
             self.seats.provide(&self.gate, seats).await;
         }
@@ -315,6 +328,7 @@ impl Participant {
     async fn limit_attempts(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
         let mut timed = None;
         let mut since = Instant::now();
+        let mut is_logged = false;
         loop {
             sleep(2 * SWITCH_INTERVAL).await;
             let route = here.route().unwrap_or_default();
@@ -323,6 +337,7 @@ impl Participant {
                 Some((route.attempt.id.clone(), (route.stage <= Stage::Preparing).then_some(route.step)));
             if phase != timed {
                 timed = phase;
+                is_logged = false;
                 since = Instant::now();
             }
             let limit = if route.stage > Stage::Preparing {
@@ -332,6 +347,9 @@ impl Participant {
             };
             let mut failure = None;
             if since.elapsed() > limit && !Mutant::EndlessHold.is_active() {
+                if !std::mem::replace(&mut is_logged, true) {
+                    log_expiry(&route, limit);
+                }
                 let settled = tokio::select! {
                     biased;
                     settled = settlement::settle(here, there, &route) => settled,
@@ -339,7 +357,7 @@ impl Participant {
                 };
                 failure = settled.err().map(|error| format!("the cut-over has not ended: {error:#}"));
             }
-            lock(&self.task_errors).unsettled = failure;
+            self.task_errors.lock().unsettled = failure;
         }
     }
 
@@ -353,7 +371,7 @@ impl Participant {
                 return;
             }
             let late = || format!("the cut-over has not ended: {cluster} does not answer");
-            lock(&self.task_errors).unsettled.get_or_insert_with(late);
+            self.task_errors.lock().unsettled.get_or_insert_with(late);
         }
     }
 
@@ -369,10 +387,14 @@ impl Participant {
                 sleep(FORGETTING_INTERVAL).await;
                 eras.all().for_each(|era| era.ends.forget_old());
                 // The next round tries again.
-                _ = era.link.forget_old_uses().await;
+                era.link.forget_old_uses().await.ignored("old uses are not deleted yet");
                 if let Some(source) = &era.source {
                     let outdated = [era.link.without_standby(source), era.link.without_last_reports(source)];
-                    _ = era.link.store.write(&outdated.concat()).await;
+                    era.link
+                        .store
+                        .write(&outdated.concat())
+                        .await
+                        .ignored("the records about the former cluster are not deleted yet");
                 }
             };
             tokio::select! {
@@ -391,9 +413,28 @@ impl Participant {
                 && let Ok(former) = self.former(era).await
             {
                 // Without that cluster, the last list stays.
-                _ = era.stayed.refresh(&era.link, former).await;
+                era.stayed
+                    .refresh(&era.link, former)
+                    .await
+                    .ignored("the list of the topics at the former cluster may be outdated");
             }
             sleep(timings().listing_interval).await;
+        }
+    }
+}
+
+fn log_expiry(route: &Route, limit: Duration) {
+    let attempt = route.attempt.id.as_str();
+    match route.stage {
+        Stage::Serving | Stage::Left => {}
+        // A command that waits long for its copies begins another one.
+        Stage::Preparing => tracing::info!(
+            attempt,
+            ?limit,
+            "a preparation has taken no step for long, so the gateway ends it"
+        ),
+        _ => {
+            tracing::warn!(attempt, ?limit, "an attempt has exceeded its time limit, so the gateway ends it")
         }
     }
 }

@@ -3,8 +3,8 @@
 
 use verbatim_protocol::clock::now_ms;
 
-use crate::cluster::store::entry;
 use crate::gateway::era::Era;
+use crate::records::encoding::entry;
 use crate::records::handover::ERAS;
 
 impl Era {

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Topics;
@@ -15,7 +15,7 @@ use verbatim_net::client::ClientError;
 use crate::cluster::coordinators::{KeyType, find_coordinators};
 use crate::cluster::link::ClusterLink;
 use crate::gateway::gate::Gate;
-use crate::lock;
+use crate::ignored::Ignored as _;
 use crate::records::usage::Resource;
 
 /// The connections that are opened to one broker at a time, and the shortest time for them. A broker that delays them
@@ -79,26 +79,26 @@ impl<W: Wish> std::fmt::Debug for Spares<W> {
 
 impl<W: Wish> Spares<W> {
     pub fn take(&self, address: &str, kind: &W::Kind) -> Option<W::Connection> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let own = open.get_mut(address)?.get_mut(kind)?;
         std::iter::from_fn(|| own.pop()).find_map(|(_, mut one)| W::is_open(&mut one).then_some(one))
     }
 
     pub fn count(&self, address: &str, kind: &W::Kind) -> usize {
-        lock(&self.open).get(address).and_then(|all| all.get(kind)).map_or(0, Vec::len)
+        self.open.lock().get(address).and_then(|all| all.get(kind)).map_or(0, Vec::len)
     }
 
     /// Returns true while the hold should not begin.
     pub fn is_awaited(&self) -> bool {
-        let progress = lock(&self.progress);
+        let progress = self.progress.lock();
         progress.is_lacking && progress.first_lack.is_some_and(|first| first.elapsed() < AWAITED_MAX)
     }
 
     /// Waits for the next preparation, and fulfils the wishes until it ends.
     pub async fn provide<'a>(&self, gate: &Gate, wishes: impl Fn() -> BoxFuture<'a, Vec<W>>) {
-        *lock(&self.progress) = Progress::default();
+        *self.progress.lock() = Progress::default();
         if timeout(UNUSED_MAX, gate.until_preparing(true)).await.is_err() {
-            lock(&self.open).clear();
+            self.open.lock().clear();
             gate.until_preparing(true).await;
         }
         tokio::select! {
@@ -131,17 +131,17 @@ impl<W: Wish> Spares<W> {
     }
 
     fn note_lack(&self, is_lacking: bool) {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         progress.is_lacking = is_lacking;
         progress.first_lack = progress.first_lack.or(is_lacking.then(Instant::now));
     }
 
     /// Returns the wishes without a connection, by address.
     fn lacking<'w>(&self, wishes: &'w [W]) -> BTreeMap<&'w str, Vec<&'w W>> {
-        for all in lock(&self.open).values_mut().flat_map(BTreeMap::values_mut) {
+        for all in self.open.lock().values_mut().flat_map(BTreeMap::values_mut) {
             all.retain_mut(|(opened, one)| opened.elapsed() < AGE_MAX && W::is_open(one));
         }
-        let abandoned = lock(&self.progress).abandoned.clone();
+        let abandoned = self.progress.lock().abandoned.clone();
         let mut wanted = BTreeMap::<_, usize>::new();
         let mut lacking = BTreeMap::<_, Vec<_>>::new();
         for wish in wishes.iter().filter(|wish| !abandoned.contains(wish.address())) {
@@ -162,7 +162,7 @@ impl<W: Wish> Spares<W> {
                 sleep_until(begun + TOGETHER_TIME).await;
                 continue;
             };
-            let first = *lock(&self.progress).refusing.entry(address.to_owned()).or_insert_with(Instant::now);
+            let first = *self.progress.lock().refusing.entry(address.to_owned()).or_insert_with(Instant::now);
             if first.elapsed() > REFUSED_MAX {
                 return self.abandon(address, &error);
             }
@@ -172,21 +172,22 @@ impl<W: Wish> Spares<W> {
 
     async fn open_one(&self, wish: &W) -> Result<(), ClientError> {
         let spare = (Instant::now(), wish.open().await?);
-        lock(&self.open)
+        self.open
+            .lock()
             .entry(wish.address().to_owned())
             .or_default()
             .entry(wish.kind())
             .or_default()
             .push(spare);
-        lock(&self.progress).refusing.remove(wish.address());
+        self.progress.lock().refusing.remove(wish.address());
         Ok(())
     }
 
     /// Closes the connections to a broker. It may limit their number, and wishes include some that no client will need.
     fn abandon(&self, address: &str, error: &ClientError) {
         tracing::warn!(address, %error, "a broker accepts no further connections, so clients connect to it only after the hold");
-        lock(&self.progress).abandoned.insert(address.to_owned());
-        lock(&self.open).remove(address);
+        self.progress.lock().abandoned.insert(address.to_owned());
+        self.open.lock().remove(address);
     }
 }
 
@@ -198,13 +199,23 @@ impl ClusterLink {
             Resource::Group => KeyType::Group,
             Resource::TransactionalId => KeyType::Transaction,
             _ => {
-                let topics = self.cluster.topics(Topics::Named(names)).await.unwrap_or_default().into_iter();
+                let topics = self
+                    .cluster
+                    .topics(Topics::Named(names))
+                    .await
+                    .ignored("no connections to the next leaders are opened before the hold")
+                    .unwrap_or_default()
+                    .into_iter();
                 return topics
                     .map(|topic| (topic.name, topic.partitions.iter().map(|one| one.leader).collect()))
                     .collect();
             }
         };
-        let found = find_coordinators(&self.cluster, kind, names).await.unwrap_or_default().into_iter();
+        let found = find_coordinators(&self.cluster, kind, names)
+            .await
+            .ignored("no connections to the next coordinators are opened before the hold")
+            .unwrap_or_default()
+            .into_iter();
         found
             .filter(|one| one.error_code == 0)
             .map(|one| (one.key.to_string(), [one.node_id.0].into()))
@@ -235,7 +246,7 @@ mod tests {
         fn kind(&self) {}
 
         fn open(&self) -> BoxFuture<'_, Result<(), ClientError>> {
-            let mut accepted = lock(&self.accepted);
+            let mut accepted = self.accepted.lock();
             let recent = accepted.iter().filter(|at| at.elapsed() < Duration::from_secs(1)).count();
             let has_room = recent < 4 && accepted.len() < self.number_max;
             accepted.extend(has_room.then(Instant::now));

@@ -1,12 +1,11 @@
 //! The topics that only the former cluster has. A second topic with such a name would split their records.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use verbatim_client::cluster::Topics;
 
 use crate::cluster::link::{ClusterLink, of_applications};
-use crate::lock;
 use crate::records::route::{Route, Stage};
 
 #[derive(Debug)]
@@ -25,24 +24,24 @@ impl Stayed {
     }
 
     pub fn any(&self, is_meant: impl Fn(&str) -> bool) -> bool {
-        let names = lock(&self.0);
+        let names = self.0.lock();
         names.at_former.difference(&names.arrived).any(|name| is_meant(name))
     }
 
     pub fn contains(&self, topic: &str) -> bool {
-        let names = lock(&self.0);
+        let names = self.0.lock();
         names.at_former.contains(topic) && !names.arrived.contains(topic)
     }
 
     pub fn note_arrival(&self, topic: &str) {
-        lock(&self.0).arrived.insert(topic.to_owned());
+        self.0.lock().arrived.insert(topic.to_owned());
     }
 
     /// Follows the topics that are created and deleted at the former cluster, and those that are moved later.
     pub(crate) async fn refresh(&self, here: &ClusterLink, former: &ClusterLink) -> anyhow::Result<()> {
         let listed = of_applications(&former.with_address(former.cluster.topics(Topics::All).await)?);
         let present = of_applications(&here.with_address(here.cluster.topics(Topics::All).await)?);
-        let unlisted = Vec::from_iter(&lock(&self.0).at_former - &listed);
+        let unlisted = Vec::from_iter(&self.0.lock().at_former - &listed);
         // A topic that this user may not see makes the request fail.
         let are_gone = !unlisted.is_empty()
             && former.cluster.topics(Topics::Named(&unlisted)).await.is_ok_and(|found| found.is_empty());
@@ -51,7 +50,7 @@ impl Stayed {
             |route: &Route| route.attempt.arrival.as_ref().is_some_and(|arrival| arrival.is_forced);
         let route =
             former.read_route().await.ok().filter(|route| route.stage == Stage::Left && !is_given_up(route));
-        let mut names = lock(&self.0);
+        let mut names = self.0.lock();
         names.at_former.retain(|name| !are_gone || listed.contains(name));
         names.at_former.extend(route.map(|route| &listed - &route.attempt.topics).unwrap_or_default());
         let arrived = &names.at_former & &present;

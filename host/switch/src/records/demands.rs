@@ -1,9 +1,6 @@
 //! What the clients of an application ask of a cluster. Makes no request.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 /// The size of the smallest batch that is noted, and the steps between two powers of two, as a number of bits.
 const BATCH_BYTES_MIN: u32 = 1_024;
@@ -55,19 +52,6 @@ pub(crate) struct Seen {
     pub(crate) is_current: bool,
     /// True if a connection has had it within the time in which a daily job runs again.
     pub(crate) is_recent: bool,
-}
-
-/// The demands of a gateway's connections.
-pub(super) type Held = BTreeMap<Demand, Holders>;
-
-#[derive(Debug)]
-pub(super) struct Holders {
-    pub(super) key: String,
-    pub(super) client_id: String,
-    pub(super) connections: usize,
-    pub(super) released: Instant,
-    /// The offset of the last record that is known to call the demand current.
-    pub(super) confirmed: Option<i64>,
 }
 
 impl Need {

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::link::ClusterLink;
-
 /// The key of the [`Invocation`]. As a use, it follows the route to the other cluster.
 pub(crate) const INVOCATION: &str = "switch/used/command";
 
@@ -59,13 +57,5 @@ pub(crate) struct Invocation {
 impl FailureReport {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-}
-
-impl ClusterLink {
-    /// Returns what the running gateways have reported since this switch, by the keys of their reports.
-    pub(crate) fn failure_reports(&self, switches: u16) -> impl Iterator<Item = (String, FailureReport)> {
-        let running = self.reports().unwrap_or_default().into_iter().filter(|(_, report)| report.is_recent());
-        running.map(|(key, report)| (key, report.failures)).filter(move |(_, one)| one.switches == switches)
     }
 }

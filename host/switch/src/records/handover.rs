@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::store::Store;
 use crate::records::usage::Membership;
 
 pub(crate) const ERAS: &str = "switch/era/";
@@ -133,13 +132,5 @@ impl Handover {
     /// Returns true if the topic with this id at the cluster was created after the switch. Some clusters have no ids.
     pub fn is_new_topic(&self, id: u128) -> bool {
         id != 0 && !self.topic_ids.is_empty() && !self.topic_ids.contains_key(&id)
-    }
-
-    pub(crate) fn read(store: &Store, prefix: &str) -> anyhow::Result<Self> {
-        let mut read: Self = store.whole(prefix)?;
-        for one in read.transactors.values_mut().filter(|_| read.idle.is_none()) {
-            one.sequences = read.sequences.remove(&one.at_client.id).unwrap_or_default();
-        }
-        Ok(read)
     }
 }

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::link::ClusterLink;
-use crate::cluster::store::{Entry, LAST_REPORTS};
 use crate::records::placement::Placement;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,23 +35,4 @@ pub(crate) struct LastReport {
     /// What the other cluster owns, if the lost one had the route.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) surviving_waves: Option<Placement>,
-}
-
-/// Returns the beginning of the keys with the reports about a cluster.
-pub(crate) fn prefix(cluster: &str) -> String {
-    format!("{LAST_REPORTS}{cluster}/")
-}
-
-impl ClusterLink {
-    /// Returns the reports that are completely stored here.
-    pub(crate) fn last_reports(&self) -> Vec<LastReport> {
-        let keys = self.store.under(LAST_REPORTS).into_keys();
-        let each = BTreeSet::from_iter(keys.filter_map(|key| Some(format!("{}/", key.rsplit_once('/')?.0))));
-        each.iter().filter_map(|prefix| self.store.whole(prefix).ok()).collect()
-    }
-
-    /// Returns the records that delete the reports about a cluster.
-    pub(crate) fn without_last_reports(&self, cluster: &str) -> Vec<Entry> {
-        self.store.removal(&prefix(cluster))
-    }
 }

@@ -6,6 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::records::usage::Resource;
 
+/// One of the two clusters between waves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Location {
+    /// The cluster with the route.
+    Home,
+    Away,
+}
+
 /// The era and cluster of a topic, group or transactional id. The default is for names that no wave has moved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Owner {
@@ -35,6 +43,22 @@ pub(crate) struct Share {
     pub(crate) applications: BTreeSet<String>,
     pub(crate) topics: BTreeSet<String>,
     pub(crate) groups: BTreeSet<String>,
+}
+
+impl Location {
+    #[must_use]
+    pub const fn other(self) -> Self {
+        match self {
+            Self::Home => Self::Away,
+            Self::Away => Self::Home,
+        }
+    }
+}
+
+impl Owner {
+    pub(crate) const fn location(self) -> Location {
+        if self.is_away { Location::Away } else { Location::Home }
+    }
 }
 
 impl Default for MovingSet {

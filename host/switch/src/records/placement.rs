@@ -3,18 +3,16 @@
 //! The cluster with the route is *home*, and the other one is *away*. All that is in no moved set is the *rest*: it belongs to home,
 //! in the era of the route. The rest moves last, and takes the route along.
 
-mod conversion;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use verbatim_client::table::Entry;
 
-use crate::cluster::link::ClusterLink;
-use crate::cluster::store::{Entry, pieces};
+use super::encoding::pieces;
 use crate::records::handover::ERAS;
 use crate::records::moving_set::{MovingSet, Owner};
-use crate::records::route::{Arrival, Placed, Route};
+use crate::records::route::{Arrival, Placed};
 use crate::records::usage::Resource;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +120,7 @@ impl MovedSet {
         }
     }
 
-    fn remove(&mut self, other: &Self) {
+    pub(crate) fn remove(&mut self, other: &Self) {
         self.applications.retain(|name| !other.applications.contains(name));
         for resource in Resource::OWNED {
             self.names_mut(resource).retain(|name| !other.names(resource).contains(name));
@@ -226,19 +224,6 @@ pub(crate) fn applications_of(moved_sets: &[MovedSet]) -> BTreeSet<String> {
 
 pub(crate) fn topics_of(moved_sets: &[MovedSet]) -> BTreeSet<String> {
     moved_sets.iter().flat_map(|moved_set| moved_set.topics.iter().cloned()).collect()
-}
-
-impl ClusterLink {
-    /// Returns the placement of one of its routes, with the claims that were read so far.
-    pub(crate) fn placement(&self, route: &Route) -> anyhow::Result<Placement> {
-        let Some(placed) = &route.placed else { return Ok(Placement::default()) };
-        let mut placement: Placement = self.store.whole(&placed.key)?;
-        if !placed.is_by_owner {
-            placement = conversion::by_owner(placement, self, route.latest_era());
-        }
-        self.add_claims(&mut placement);
-        Ok(placement)
-    }
 }
 
 impl Placed {

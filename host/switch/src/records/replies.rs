@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::{printable, stem};
-use crate::cluster::permissions::{Need, Permission};
 use crate::records::accesses::{Observation, Operation};
 use crate::records::usage::Resource;
 
@@ -16,6 +15,21 @@ pub(crate) const INTERVAL_MIN: Duration = Duration::from_secs(5);
 pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The number of an application's transactional ids above which one stands for all with its stem. Flink has one for each checkpoint.
 const IDS_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Permission {
+    Read,
+    Write,
+    Group,
+    Transaction,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Need {
+    pub(crate) permission: Permission,
+    pub(crate) name: String,
+}
 
 /// The needs of each application.
 pub(crate) type Needs = BTreeMap<String, BTreeSet<Need>>;

@@ -9,11 +9,7 @@ use verbatim_protocol::clock::now_ms;
 
 pub use self::timeline::Summary;
 pub(crate) use self::timeline::Timeline;
-use crate::cluster::link::ClusterLink;
-use crate::cluster::store::Pace;
 use crate::records::moving_set::MovingSet;
-
-const REGISTER: &str = "switch/route/";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
@@ -51,7 +47,7 @@ pub(crate) struct Placed {
 /// the wrong cluster.
 #[derive(PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-enum Stored {
+pub(crate) enum Stored {
     ByOwner { by_owner: Route },
     InWaves { in_waves: Route },
     Whole(Route),
@@ -121,10 +117,6 @@ impl Stage {
     pub const ALL: [Self; 6] =
         [Self::Serving, Self::Preparing, Self::Draining, Self::Holding, Self::Promoting, Self::Left];
 
-    pub(crate) fn pace(self) -> Pace {
-        if self <= Self::Preparing { Pace::Usual } else { Pace::Hurried }
-    }
-
     pub const fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",
@@ -158,54 +150,5 @@ impl Route {
 
     pub(crate) fn has_abandoned(&self, arrival: Option<&Arrival>) -> bool {
         arrival.is_some_and(|arrival| self.abandoned.as_ref() == Some(&arrival.handover))
-    }
-}
-
-impl ClusterLink {
-    /// Returns the route as it was read last.
-    pub fn route(&self) -> anyhow::Result<Route> {
-        Ok(match self.store.current(REGISTER)?.map(|current| current.value) {
-            Some(
-                Stored::ByOwner { by_owner: route }
-                | Stored::InWaves { in_waves: route }
-                | Stored::Whole(route),
-            ) => route,
-            None => Route::default(),
-        })
-    }
-
-    pub async fn read_route(&self) -> anyhow::Result<Route> {
-        self.store.sync().await?;
-        self.route()
-    }
-
-    /// Describes the clients that a gateway could not serve with this cluster alone.
-    pub async fn moved_clients(&self) -> anyhow::Result<Option<String>> {
-        if self.store.is_missing().await? {
-            return Ok(None);
-        }
-        let route = self.read_route().await?;
-        let from = self.address();
-        if route.stage == Stage::Left {
-            return Ok(Some(format!("the clients of {from} have moved to {}", route.attempt.address)));
-        }
-        let has_waves = self.placement(&route)?.division.is_some();
-        Ok(has_waves.then(|| format!("waves of {from} have moved to another cluster")))
-    }
-
-    /// Returns false if someone else has changed the route first.
-    pub(crate) async fn propose(&self, next: &Route) -> anyhow::Result<bool> {
-        let has_waves =
-            next.placed.is_some() || next.stage != Stage::Serving && !next.attempt.moving_set.is_everyone();
-        let is_by_owner =
-            next.placed.as_ref().map_or(next.attempt.moving_set.is_by_owner(), |placed| placed.is_by_owner);
-        let stored = if is_by_owner {
-            Stored::ByOwner { by_owner: next.clone() }
-        } else if has_waves {
-            Stored::InWaves { in_waves: next.clone() }
-        } else {
-            Stored::Whole(next.clone())
-        };
-        self.store.propose(REGISTER, next.step, &stored).await
     }
 }

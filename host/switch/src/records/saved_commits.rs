@@ -4,43 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use verbatim_client::cluster::GroupOffset;
 
-use crate::cluster::link::ClusterLink;
-use crate::cluster::store::Entry;
-use crate::records::standby::difference;
-
 /// The offsets of a member, by topic and partition.
 pub(crate) type Commits = BTreeMap<String, BTreeMap<i32, i64>>;
 
-const SAVED: &str = "switch/commits/";
+pub(crate) const SAVED: &str = "switch/commits/";
 
-impl ClusterLink {
-    /// Replaces the saved commits by those that these groups now have at their owner.
-    pub(crate) async fn save_commits(&self, owner: &Self, groups: &BTreeSet<String>) -> anyhow::Result<()> {
-        let listed = owner.with_address(owner.cluster.groups().await)?;
-        let mut by_node = BTreeMap::<_, Vec<_>>::new();
-        for (id, node) in listed.iter().filter(|(id, _)| groups.contains(id)) {
-            by_node.entry(*node).or_default().push(id.as_str());
-        }
-        let mut answers = Vec::new();
-        for (node, ids) in by_node {
-            let offsets = owner.cluster.offsets_of_groups(node, &ids).await;
-            answers.extend(ids.into_iter().zip(offsets.into_iter().map(|offsets| offsets.ok().map(commits))));
-        }
-        let saved = updated(self.store.under(SAVED), groups, answers)?;
-        self.store.write(&difference(self.store.under(SAVED), saved)).await
-    }
-
-    pub(crate) fn saved_commits(&self) -> BTreeMap<String, Commits> {
-        self.store.under(SAVED).iter().filter_map(|(key, value)| parse(key, value)).collect()
-    }
-
-    /// Returns the records that delete them.
-    pub(crate) fn without_saved_commits(&self) -> Vec<Entry> {
-        self.store.removal(SAVED)
-    }
-}
-
-fn commits(offsets: Vec<GroupOffset>) -> Commits {
+pub(crate) fn commits(offsets: Vec<GroupOffset>) -> Commits {
     let mut commits = Commits::new();
     for one in offsets {
         commits.entry(one.partition.topic).or_default().insert(one.partition.index, one.offset);
@@ -50,7 +19,7 @@ fn commits(offsets: Vec<GroupOffset>) -> Commits {
 
 /// Returns the records for these groups after their owner's answers. After an error, a group keeps its saved commits, and a
 /// fail-over names it either way.
-fn updated<V: From<Vec<u8>>>(
+pub(crate) fn updated<V: From<Vec<u8>>>(
     mut saved: BTreeMap<String, V>,
     groups: &BTreeSet<String>,
     answers: Vec<(&str, Option<Commits>)>,
@@ -63,7 +32,7 @@ fn updated<V: From<Vec<u8>>>(
     Ok(saved)
 }
 
-fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
+pub(crate) fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
     Some((key.strip_prefix(SAVED)?.to_owned(), serde_json::from_slice(value).ok()?))
 }
 

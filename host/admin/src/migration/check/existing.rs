@@ -9,6 +9,7 @@ use verbatim_client::BoxFuture;
 use verbatim_mirror::mirror::stranded::{Finder, Stranded};
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::all_of;
+use verbatim_switch::Ignored as _;
 use verbatim_switch::Remedy;
 
 use super::direction::SWAPPED;
@@ -54,7 +55,10 @@ pub(super) async fn steps(
     let forward = Finder::new(source, target);
     if !config.replace.is_empty() {
         let existing: Vec<_> = roles.topics.iter().filter_map(|topic| topic.target.clone()).collect();
-        plan.saved_ends = ends(&clusters.target.cluster, &existing).await.unwrap_or_default();
+        plan.saved_ends = ends(&clusters.target.cluster, &existing)
+            .await
+            .ignored("the ends of the existing topics are unknown")
+            .unwrap_or_default();
     }
     let mut deciding: Vec<BoxFuture<'_, Decision>> = Vec::new();
     for topic in &roles.topics {

@@ -9,6 +9,7 @@ use verbatim_mirror::permissions::Operation::{
 use verbatim_mirror::permissions::{self, Comparison, Needs, Operation, PermissionDifference, Scope};
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC, all_of};
+use verbatim_switch::Ignored as _;
 
 use crate::migration::clusters::Clusters;
 use crate::migration::config::MigrationConfig;
@@ -144,9 +145,19 @@ pub(super) async fn lacking(
         cluster: chosen([(mirror.users, Describe), (mirror.quotas, AlterConfigs), (mirror.acls, Alter)]),
     };
     // The problems already name a cluster that does not answer.
-    let mut all = at_source.commands(&source.cluster).await.unwrap_or_default();
+    let mut all = at_source
+        .commands(&source.cluster)
+        .await
+        .ignored("the commands that grant the permissions are unknown")
+        .unwrap_or_default();
     if plan.is_direct {
-        all.extend(at_target.commands(&target.cluster).await.unwrap_or_default());
+        all.extend(
+            at_target
+                .commands(&target.cluster)
+                .await
+                .ignored("the commands that grant the permissions are unknown")
+                .unwrap_or_default(),
+        );
     }
     all
 }

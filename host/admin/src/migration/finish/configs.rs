@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use verbatim_mirror::mirror::Inspector;
 use verbatim_protocol::names::all_of;
+use verbatim_switch::Ignored as _;
 
 use super::Moved;
 use crate::migration::clusters::Clusters;
@@ -42,8 +43,11 @@ impl Moved<'_> {
         if late.is_empty() && lacking.is_none() {
             let recorded = self.topics.iter().filter(|topic| recorded(topic).is_some());
             let removals = recorded.map(|topic| (topic.name().to_owned(), None)).collect();
-            // If this fails, the next run compares again.
-            let _ = target.copies.record_source_configs(removals).await;
+            target
+                .copies
+                .record_source_configs(removals)
+                .await
+                .ignored("the next run compares the configs again");
         }
         report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} since the cut-over: {}; if that is meant for the topics in use, change them at {to} too, and otherwise take it back", all_of(&late))));
         report.problems.extend(lacking.map(|lacking| format!("after the promotion, {lacking}; make both clusters agree with kafka-acls.sh or kafka-configs.sh")));

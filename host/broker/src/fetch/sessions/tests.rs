@@ -54,7 +54,7 @@ fn known(sessions: &Sessions, id: i32) -> bool {
 fn check(sessions: &Sessions) {
     let cache = sessions.cache();
     let sizes: usize = cache.slots.values().map(|slot| slot.size).sum();
-    let held: usize = cache.slots.values().map(|slot| lock(&slot.session).size()).sum();
+    let held: usize = cache.slots.values().map(|slot| slot.session.lock().size()).sum();
     assert_eq!((cache.partitions, sizes), (held, held));
     assert!(cache.slots.len() <= sessions.slots_max && cache.partitions <= sessions.partitions_max);
 }

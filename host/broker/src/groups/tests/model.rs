@@ -123,7 +123,7 @@ impl Model {
 
     /// Restarts the host after a shutdown or a crash. Pending writes of generations may have completed.
     fn restart_host(&mut self) {
-        let coming = std::mem::take(&mut *self.world.coming.lock().unwrap());
+        let coming = std::mem::take(&mut *self.world.coming.lock());
         for (group, _, generation) in coming {
             if self.random.one_in(2) {
                 self.world.write(&group, generation);

@@ -3,10 +3,11 @@
 //! A step that must wait returns the reason for its topic, and the reconciler runs it again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::Topic;
@@ -15,7 +16,6 @@ use super::plan::running_replicas;
 use crate::cluster::replicas::id_of;
 use crate::cluster::{Cluster, CopyRecord, Stage, protection};
 use crate::errors::{ApiError, Failures};
-use crate::lock;
 use crate::topics::Topics;
 
 /// The maximum number of topics in a request about configs. The controller accepts 10,000 changes.
@@ -32,7 +32,7 @@ pub(crate) struct Progress(Mutex<BTreeMap<Uuid, String>>);
 
 impl Progress {
     fn reasons(&self) -> MutexGuard<'_, BTreeMap<Uuid, String>> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     pub(crate) fn set(&self, topic: Uuid, reason: &str) {

@@ -5,9 +5,10 @@
 //! Errors are not shared, and a check that detects an outdated response sends a new request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 use verbatim_net::client::Connection;
 use verbatim_protocol::error::describe;
@@ -20,7 +21,6 @@ use verbatim_protocol::topic_properties::EXACT;
 
 use super::{Stop, call, missing, name, not_exact, refused};
 use crate::exact_producer::write::Target;
-use crate::lock;
 
 /// The time for which partitions of a topic share a response.
 const SHARED_FOR: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ impl Topics {
     }
 
     fn slot(&self, topic: &str) -> Slot {
-        let mut topics = lock(&self.0);
+        let mut topics = self.0.lock();
         Arc::clone(topics.entry(topic.to_owned()).or_default())
     }
 }

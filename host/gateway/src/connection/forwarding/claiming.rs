@@ -1,7 +1,5 @@
-//! Chooses the cluster for topics, groups and transactional ids that are first used between two waves. Those that exist
-//! in the cluster with the route stay there.
-
-mod owners;
+//! Asks the clusters about the topics, groups and transactional ids that are first used between two waves, and stores their owners.
+//! `waves::owners` has the rules. Names that exist in the cluster with the route stay there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +7,14 @@ use std::sync::Arc;
 use verbatim_net::server::relay::Closed;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::FindCoordinatorRequest;
-use verbatim_switch::{Effect, Era, Eras, KeyType, Resource, Subject, only_while};
+use verbatim_switch::{Effect, Era, Eras, KeyType, Location, Resource, Subject, only_while};
 
-use super::admission::{Ticket, enter};
+use super::at_gate::{Ticket, enter};
 use super::{Forwarder, upstream};
-use crate::shared::Shared;
+use crate::reports::Problems;
 use crate::translation::FIND_COORDINATOR_VERSION;
 use crate::upstream::NO_LEASE;
-use owners::{Owner, TopicUse, Verdict};
+use crate::waves::owners::{self, Owner, TopicUse, Verdict};
 
 const REMEDY: &str = "Check that the gateway can read and write its own topic. Clients keep trying.";
 
@@ -27,7 +25,7 @@ impl Forwarder<'_> {
     pub(super) async fn claim(&mut self, eras: &Eras, ticket: &Ticket) -> Result<(), Closed> {
         let shared = self.shared;
         let home = &eras.rest.link;
-        reported(shared, home.read_claims().await)?;
+        reported(&shared.problems, home.read_claims().await)?;
         let new = ticket
             .subject
             .names
@@ -52,12 +50,13 @@ impl Forwarder<'_> {
         let names = claims.iter().map(|(resource, name, _)| (*resource, (*name).to_owned())).collect();
         let subject =
             Arc::new(Subject { application: Arc::clone(&self.application), effect: Effect::Changes, names });
-        let pass = enter(shared, &Ticket { subject, may_begin_transaction: false, ..*ticket }).await?;
+        let pass =
+            enter(&shared.clusters, &Ticket { subject, may_begin_transaction: false, ..*ticket }).await?;
         if pass.eras.latest() != eras.latest() {
             return Ok(());
         }
-        let claimed = only_while(|| shared.switch.gate.honors(&pass), home.claim(&claims)).await;
-        reported(shared, claimed.ok_or_else(|| Closed::because(NO_LEASE))?)
+        let claimed = only_while(|| shared.clusters.switch.gate.honors(&pass), home.claim(&claims)).await;
+        reported(&shared.problems, claimed.ok_or_else(|| Closed::because(NO_LEASE))?)
     }
 
     async fn of_topics<'t>(
@@ -95,12 +94,13 @@ impl Forwarder<'_> {
 
     /// Returns true if someone has created a topic directly at the cluster of a moved application.
     async fn is_only_away(&mut self, eras: &Eras, era: &Era, topic: &str) -> Result<bool, Closed> {
-        if !eras.is_away(era) || self.shared.switch.directory.is_silent(true) {
+        if !eras.is_away(era) || self.shared.clusters.switch.directory.is_silent(Location::Away) {
             return Ok(false);
         }
         let exists = self.errors(era, &[topic]).await?.into_values().eq([Some(ErrorCode::None)]);
         Ok(exists
-            && reported(self.shared, era.link.copies_among(&eras.rest.link, &[topic]).await)?.is_empty())
+            && reported(&self.shared.problems, era.link.copies_among(&eras.rest.link, &[topic]).await)?
+                .is_empty())
     }
 
     async fn errors(
@@ -135,15 +135,15 @@ impl Forwarder<'_> {
             return Ok(None);
         }
         let wanted = eras.for_new(&self.application, resource, name);
-        let stays =
-            eras.is_away(wanted) && reported(self.shared, eras.rest.link.has_state_of(resource, name).await)?;
+        let stays = eras.is_away(wanted)
+            && reported(&self.shared.problems, eras.rest.link.has_state_of(resource, name).await)?;
         Ok(Some(if stays { eras.rest.number } else { wanted.number }))
     }
 }
 
 /// Closes the connection on a failure, because an error for single partitions would let later requests overtake.
-fn reported<T>(shared: &Shared, result: anyhow::Result<T>) -> Result<T, Closed> {
+fn reported<T>(problems: &Problems, result: anyhow::Result<T>) -> Result<T, Closed> {
     let result = result.map_err(|error| format!("it is unknown which cluster owns a new name: {error:#}"));
-    shared.problems.set("new names", result.as_ref().err(), REMEDY);
+    problems.set("new names", result.as_ref().err(), REMEDY);
     result.map_err(Closed::because)
 }

@@ -6,8 +6,8 @@ use verbatim_protocol::shape::fields::{Fields, Shapes};
 use verbatim_switch::{Era, Pass, Resuming, only_while};
 
 use super::{Forwarder, upstream, whole};
-use crate::api::Api;
-use crate::translation::{Exchange, logs, topic_ids};
+use crate::messages::api::Api;
+use crate::translation::{Exchange, leader_epochs, topic_ids};
 use crate::upstream::NO_LEASE;
 
 impl Forwarder<'_> {
@@ -58,31 +58,41 @@ impl Forwarder<'_> {
         let shared = self.shared;
         let eras = &*pass.eras;
         let key = api.key;
-        self.require(shared.side(era).role, key, version, Some(pass))?;
+        self.require(shared.clusters.side(era).role, key, version, Some(pass))?;
         let bytes = request.bytes();
         let client = &mut self.requests;
         let pool = self.session.upstream(era).await.map_err(upstream)?;
-        let mut exchange =
-            Exchange { shared, eras, era, application: &self.noted_as, key, version, shapes, client, pool };
+        let mut exchange = Exchange {
+            clusters: &shared.clusters,
+            brokers: &shared.brokers,
+            eras,
+            era,
+            application: &self.noted_as,
+            key,
+            version,
+            shapes,
+            client,
+            pool,
+        };
         let exchanged = async {
             exchange.outlast_renewals(&request).await?;
-            topic_ids::for_cluster(shared, eras, eras.is_away(era), &mut request);
+            topic_ids::for_cluster(&shared.clusters.switch.directory, eras, eras.location(era), &mut request);
             let mut response = match resuming {
                 None => exchange.with_transaction(request).await?,
                 Some(client) => exchange.with_resets(client, request).await?,
             };
-            topic_ids::of_owners(shared, eras, &mut response).await;
+            topic_ids::of_owners(&shared.clusters, &shared.probes, eras, &mut response).await;
             anyhow::Ok(response)
         };
-        let response = only_while(|| shared.switch.gate.honors(pass), exchanged).await;
+        let response = only_while(|| shared.clusters.switch.gate.honors(pass), exchanged).await;
         if self.requests.has_closed() {
             return Ok(None);
         }
         let mut response = response
             .ok_or_else(|| Closed::because(NO_LEASE))?
             .map_err(|error| Closed::because(format!("{error:#}")))?;
-        crate::outcomes::note_exchanged(shared, &self.noted_as, api, (pass, era), &response);
-        logs::for_client(eras, key, &mut response);
+        shared.outcomes().note_exchanged(&self.noted_as, api, (pass, era), &response);
+        leader_epochs::for_client(eras, key, &mut response);
         let response = whole(response.into_frame());
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(bytes);

@@ -6,14 +6,15 @@ use verbatim_protocol::response;
 use verbatim_switch::learns_again;
 
 use super::{Forwarder, upstream};
-use crate::franz_go::Release;
+use crate::clients::franz_go::Release;
+use crate::clients::librdkafka;
+use crate::messages::versions;
 use crate::translation::offers;
-use crate::{librdkafka, versions};
 
 impl<'a> Forwarder<'a> {
     pub(super) async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
         let shared = self.shared;
-        let eras = self.shared.switch.gate.eras();
+        let eras = self.shared.clusters.switch.gate.eras();
         let era = self.session.chosen_era(&eras);
         let franz_go = Release::of(&frame.bytes);
         self.needs.introduce(&frame.bytes);
@@ -29,14 +30,14 @@ impl<'a> Forwarder<'a> {
             }
             Err(reason) => return Err(reason),
         };
-        if shared.translates() {
-            let theirs = shared.other_side(era).and_then(|other| other.versions.last());
+        if shared.clusters.translates() {
+            let theirs = shared.clusters.other_side(era).and_then(|other| other.versions.last());
             offers::restrict(&mut known, eras.rest.number, theirs.as_deref());
             if let Some(theirs) = theirs.as_ref().filter(|_| !learns_again(self.needs.library())) {
                 offers::anticipate(&mut known, theirs, franz_go.is_some());
             }
             if let Some(theirs) = theirs.filter(|_| eras.away.is_some()) {
-                offers::share(&mut known, &theirs, eras.is_away(era));
+                offers::share(&mut known, &theirs, eras.location(era));
             }
         }
         let (version, offered) = versions::offer(known, frame.version);
@@ -63,8 +64,8 @@ impl<'a> Forwarder<'a> {
     pub(super) async fn log_in(&mut self, mut step: LoginStep) -> Result<(), Closed> {
         if let Some(client) = step.identity.take() {
             self.listing = None;
-            self.needs.has_scram = self.shared.translates() && !client.is_repeatable();
-            let eras = self.shared.switch.gate.eras();
+            self.needs.has_scram = self.shared.clusters.translates() && !client.is_repeatable();
+            let eras = self.shared.clusters.switch.gate.eras();
             match self.session.log_in(&eras, client).await {
                 Err(denied @ ClientError::Denied { .. }) => step.refuse(denied.to_string()).await,
                 // Other failures close the connection, because clients do not retry a refused login.

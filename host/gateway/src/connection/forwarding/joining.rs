@@ -11,16 +11,17 @@ use verbatim_client::BoxFuture;
 use verbatim_net::server::relay::Closed;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::shape::fields::{Fields, Shapes};
+use verbatim_switch::Location::{self, Away, Home};
 use verbatim_switch::{Era, Eras, only_while};
 
 use super::{Forwarder, upstream};
-use crate::api::Destination;
-use crate::items::Items;
+use crate::messages::api::{self, Destination};
+use crate::messages::items::Items;
+use crate::messages::{errors, field};
 use crate::shared::Shared;
-use crate::translation::{aliases, errors, topic_ids};
+use crate::translation::{aliases, topic_ids};
 use crate::upstream::NO_LEASE;
-use crate::upstream::expected::Forwarded;
-use crate::{api, field};
+use crate::upstream::forwarded::Forwarded;
 
 /// One request between two waves.
 struct Joining<'a, 'b> {
@@ -53,8 +54,9 @@ impl<'a> Forwarder<'a> {
                 _ => joining.by_owner(Items::Groups, request).await,
             }
         };
-        let is_allowed =
-            || api.only_reads() || sent.pass.as_ref().is_none_or(|pass| shared.switch.gate.honors(pass));
+        let is_allowed = || {
+            api.only_reads() || sent.pass.as_ref().is_none_or(|pass| shared.clusters.switch.gate.honors(pass))
+        };
         let mut response =
             only_while(is_allowed, joined).await.ok_or_else(|| Closed::because(NO_LEASE))??;
         response.set(field::THROTTLE_TIME_MS, joining.throttle_ms);
@@ -63,33 +65,34 @@ impl<'a> Forwarder<'a> {
 }
 
 impl<'b> Joining<'_, 'b> {
-    fn era(&self, is_away: bool) -> &'b Era {
-        self.eras.any_away().filter(|_| is_away).unwrap_or(&self.eras.rest)
+    fn era(&self, location: Location) -> &'b Era {
+        self.eras.any_away().filter(|_| location == Away).unwrap_or(&self.eras.rest)
     }
 
-    fn has_chosen_away(&self) -> bool {
-        self.eras.is_away(self.forwarder.session.chosen_era(self.eras))
+    /// Returns the cluster of the broker that the client has asked for.
+    fn chosen(&self) -> Location {
+        self.eras.location(self.forwarder.session.chosen_era(self.eras))
     }
 
     /// Returns a message with only the items of one cluster.
-    fn part(&self, items: Items, message: &Fields, is_away: bool) -> Fields {
-        items.filtered(message, |item| self.shared.is_away(self.eras, item) == is_away)
+    fn part(&self, items: Items, message: &Fields, location: Location) -> Fields {
+        items.filtered(message, |item| self.shared.owner(self.eras, item) == location)
     }
 
     async fn by_owner(&mut self, items: Items, request: &Fields) -> Result<Fields, Closed> {
         let is_for_all = items == Items::Topics && request.items(items.array()).is_none();
-        let clusters = BTreeSet::from_iter(
-            items.of(request).into_iter().map(|item| self.shared.is_away(self.eras, item)),
-        );
+        let clusters =
+            BTreeSet::from_iter(items.of(request).into_iter().map(|item| self.shared.owner(self.eras, item)));
         if clusters.len() < 2 && !is_for_all {
-            return self.ask(clusters.contains(&true), request.clone()).await;
+            return self.ask(clusters.first().copied().unwrap_or(Home), request.clone()).await;
         }
-        let [for_home, for_away] = [false, true].map(|is_away| self.part(items, request, is_away));
-        let mut ours = self.ask(false, for_home).await?;
-        let mut theirs = self.ask(true, for_away).await?;
+        let for_home = self.part(items, request, Home);
+        let for_away = self.part(items, request, Away);
+        let mut ours = self.ask(Home, for_home).await?;
+        let mut theirs = self.ask(Away, for_away).await?;
         if is_for_all {
-            ours = self.part(items, &ours, false);
-            theirs = self.part(items, &theirs, true);
+            ours = self.part(items, &ours, Home);
+            theirs = self.part(items, &theirs, Away);
         }
         // An error for a whole request must reach the client.
         let has_failed = errors(&theirs.with_items(items.array(), [])).any(|code| code != 0);
@@ -97,30 +100,30 @@ impl<'b> Joining<'_, 'b> {
     }
 
     /// Returns the response of one cluster, with the brokers as clients know them.
-    fn ask(&mut self, is_away: bool, mut request: Fields) -> BoxFuture<'_, Result<Fields, Closed>> {
+    fn ask(&mut self, location: Location, mut request: Fields) -> BoxFuture<'_, Result<Fields, Closed>> {
         Box::pin(async move {
             let shared = self.shared;
             let sent = self.sent;
             let eras = self.eras;
-            let era = self.era(is_away);
-            topic_ids::for_cluster(shared, eras, is_away, &mut request);
-            if is_away {
+            let era = self.era(location);
+            topic_ids::for_cluster(&shared.clusters.switch.directory, eras, location, &mut request);
+            if location == Away {
                 aliases::for_cluster(sent.api, &mut request);
             }
             let frame = request.into_frame();
             let mut response = self.exchange(era, frame.clone()).await?;
             // A cluster with ZooKeeper takes some requests only at its controller, which the client does not know.
-            if is_away != self.has_chosen_away()
+            if location != self.chosen()
                 && errors(&response).any(|code| code == ErrorCode::NotController.number())
             {
                 let id = self.forwarder.describe(era, BTreeSet::new()).await?.controller_id.0;
-                if let Some(controller) = shared.brokers.running(shared.side(era).role, id) {
+                if let Some(controller) = shared.brokers.running(shared.clusters.side(era).role, id) {
                     self.forwarder.session.connect_aside(era, controller).await.map_err(upstream)?;
                     response = self.exchange(era, frame).await?;
                 }
             }
             if sent.api.key == api::CONSUMER_GROUP_DESCRIBE {
-                topic_ids::of_owners(shared, eras, &mut response).await;
+                topic_ids::of_owners(&shared.clusters, &shared.probes, eras, &mut response).await;
             }
             Ok(response)
         })

@@ -9,16 +9,15 @@ use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::MetadataRequest;
 use verbatim_protocol::request::{self, Decoded};
 use verbatim_protocol::shape::Limits;
-use verbatim_switch::{Era, Pass, Resource, api_name};
+use verbatim_switch::{Era, Pass, api_name};
 
 use super::writes::BEGINNING_FROM;
 use super::{Forwarder, upstream};
-use crate::api;
-use crate::config::Role;
+use crate::clusters::{Role, Side};
 use crate::connection::editing::raised;
-use crate::side::Side;
+use crate::messages::api;
 use crate::translation::aliases;
-use crate::upstream::expected::Forwarded;
+use crate::upstream::forwarded::Forwarded;
 
 impl<'a> Forwarder<'a> {
     /// Fails if a cluster lacks this version after a switch.
@@ -29,9 +28,9 @@ impl<'a> Forwarder<'a> {
         version: i16,
         pass: Option<&Pass>,
     ) -> Result<(), Closed> {
-        let has_switched = self.shared.switch.gate.eras().latest() > 0;
+        let has_switched = self.shared.clusters.switch.gate.eras().latest() > 0;
         let lacks = |side: &&Side| has_switched && side.role == role && side.versions.lack(key, version);
-        let Some(side) = self.shared.sides().find(lacks) else { return Ok(()) };
+        let Some(side) = self.shared.clusters.sides().find(lacks) else { return Ok(()) };
         self.note_lacking(side, key, version, pass);
         Err(Closed::because(format!(
             "{} lacks version {version} of {}, so the application {} must ask for the versions again",
@@ -44,8 +43,8 @@ impl<'a> Forwarder<'a> {
     /// Returns the version for a write, unless its clusters have the client's.
     pub(super) fn lowered_write(&self, sent: &Forwarded<'a>) -> Option<i16> {
         // In an earlier version, a broker would not add the partitions to the transaction.
-        let is_transacted = sent.names().any(|(resource, _)| resource == Resource::TransactionalId);
-        if sent.eras.latest() == 0 || is_transacted && sent.version >= BEGINNING_FROM {
+
+        if sent.eras.latest() == 0 || sent.is_transacted() && sent.version >= BEGINNING_FROM {
             return None;
         }
         let eras = sent.names().map(|(resource, name)| sent.eras.of(resource, name));
@@ -69,7 +68,7 @@ impl<'a> Forwarder<'a> {
         sent: &Forwarded<'a>,
         frame: Bytes,
     ) -> Result<Bytes, Closed> {
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         let lowered = self.lowered(era, sent).filter(|_| sent.api.key == api::METADATA);
         let converted = lowered.and_then(|version| in_version(&frame, version));
         if converted.is_none() {
@@ -78,11 +77,12 @@ impl<'a> Forwarder<'a> {
         let frame = converted.unwrap_or(frame);
         let response = self.session.ask(era, frame, sent.api.only_reads()).await.map_err(upstream)?;
         let response = raised::<MetadataRequest>(sent, lowered, response)?;
-        aliases::for_client(self.shared, sent, role, response).map_err(Closed::because)
+        aliases::for_client(&self.shared.clusters, &self.shared.brokers, sent, role, response)
+            .map_err(Closed::because)
     }
 
     fn lowered(&self, era: &Era, sent: &Forwarded<'a>) -> Option<i16> {
-        let versions = &self.shared.side(era).versions;
+        let versions = &self.shared.clusters.side(era).versions;
         let highest = || versions.highest(sent.api.key).filter(|highest| *highest < sent.version);
         versions.lack(sent.api.key, sent.version).then(highest)?
     }

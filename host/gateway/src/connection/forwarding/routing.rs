@@ -15,14 +15,14 @@ use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Era, Eras};
 
 use super::{Forwarder, upstream};
-use crate::api::Destination;
 use crate::brokers::BrokerId;
-use crate::config::Role;
-use crate::detours::Detour;
-use crate::leaders::Leaders;
-use crate::parts::{self, Fenced, Partitioned};
-use crate::translation::logs::FENCED_EPOCH;
-use crate::upstream::expected::Forwarded;
+use crate::clusters::Role;
+use crate::connection::parts::{self, Fenced, Partitioned};
+use crate::messages::api::Destination;
+use crate::produce::detours::Detour;
+use crate::translation::leader_epochs::FENCED_EPOCH;
+use crate::upstream::forwarded::Forwarded;
+use crate::upstream::leaders::Leaders;
 
 /// The leaders that were looked up in each cluster.
 pub(super) type LookedUp = BTreeMap<Role, Leaders>;
@@ -79,7 +79,7 @@ impl<'a> Forwarder<'a> {
             {
                 self.session.end_substitution(cluster);
             }
-            all.insert(self.shared.side(cluster).role, leaders);
+            all.insert(self.shared.clusters.side(cluster).role, leaders);
         }
         Ok(all)
     }
@@ -96,7 +96,8 @@ impl<'a> Forwarder<'a> {
         let (role, home) = self.session.broker(chosen).await.map_err(upstream)?;
         let is_direct = |&(topic, index): &(&str, i32)| {
             let era = eras.of_topic(topic);
-            shared.side(era).role == role && recent_leader(era, topic, index).is_none_or(|id| id == home)
+            shared.clusters.side(era).role == role
+                && recent_leader(era, topic, index).is_none_or(|id| id == home)
         };
         let (direct, others): (Vec<_>, Vec<_>) = request.partitions().partition(is_direct);
         let client_id = head.client_id.as_deref().unwrap_or_default();
@@ -119,7 +120,7 @@ impl<'a> Forwarder<'a> {
         let mut brokers = Vec::new();
         for (topic, index) in Vec::from_iter(request.partitions()) {
             let era = if Mutant::IgnoredOwner.is_active() { chosen } else { eras.of_topic(topic) };
-            let role = shared.side(era).role;
+            let role = shared.clusters.side(era).role;
             let leader = looked_up
                 .get(&role)
                 .and_then(|all| all.of(topic, index))
@@ -147,7 +148,7 @@ impl<'a> Forwarder<'a> {
     async fn reach(&mut self, era: &Era, leader: Option<i32>) -> Result<BrokerId, Closed> {
         let shared = self.shared;
         let pool = self.session.upstream(era).await.map_err(upstream)?;
-        let role = shared.side(era).role;
+        let role = shared.clusters.side(era).role;
         match leader.and_then(|id| shared.brokers.running(role, id)) {
             Some(broker) if pool.to(&broker).await.is_ok() => Ok((role, broker.id)),
             _ => Ok((role, pool.home.id)),

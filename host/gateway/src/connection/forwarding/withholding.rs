@@ -7,13 +7,13 @@ use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_protocol::request::Decoded;
-use verbatim_protocol::{ApiKey, ErrorCode, Response, request};
+use verbatim_protocol::request::{self, Decoded};
+use verbatim_protocol::{ApiKey, ErrorCode, Response};
 use verbatim_switch::{Era, Eras};
 
 use super::{Forwarder, upstream};
-use crate::upstream::expected::Forwarded;
-use crate::withheld::{self, Protected};
+use crate::connection::protected_topics::{self, Protected};
+use crate::upstream::forwarded::Forwarded;
 
 /// The first version of Metadata with `allow_auto_topic_creation`.
 const METADATA_VERSION: i16 = 4;
@@ -29,8 +29,8 @@ impl<'a> Forwarder<'a> {
         frame: &mut Frame<'a>,
     ) -> Result<Option<Box<Response>>, Closed> {
         let Some(key) = ApiKey::from_number(frame.key) else { return Ok(None) };
-        let creates = withheld::CREATING.contains(&key);
-        let changes = withheld::CHANGING.contains(&key);
+        let creates = protected_topics::CREATING.contains(&key);
+        let changes = protected_topics::CHANGING.contains(&key);
         if !creates && !changes {
             return Ok(None);
         }
@@ -41,7 +41,7 @@ impl<'a> Forwarder<'a> {
         }
         let own_id = eras.rest.link.topic_id();
         let Ok(Decoded { head, mut request }) = self.requests.decode(frame).await else {
-            let is_named = |name: &str| withheld::may_name(&frame.bytes, name);
+            let is_named = |name: &str| protected_topics::may_name(&frame.bytes, name);
             let has_id = !own_id.is_nil() && frame.bytes.windows(16).any(|part| part == own_id.as_bytes());
             if is_named(GATEWAYS_TOPIC) && key != ApiKey::Metadata
                 || has_id
@@ -60,9 +60,9 @@ impl<'a> Forwarder<'a> {
             let era = eras.of_topic(topic);
             !eras.is_away(era) && era.stayed.contains(topic)
         };
-        let suspects = withheld::created(&request).filter(has_stayed).map(str::to_owned).collect();
+        let suspects = protected_topics::created(&request).filter(has_stayed).map(str::to_owned).collect();
         let elsewhere = Box::pin(self.missing(eras, suspects)).await?;
-        let Some(results) = withheld::take(&mut request, &Protected { own_id, elsewhere }) else {
+        let Some(results) = protected_topics::take(&mut request, &Protected { own_id, elsewhere }) else {
             return Ok(None);
         };
         let changed = request::encode(head.version, head.correlation_id, head.client_id.as_deref(), &request);

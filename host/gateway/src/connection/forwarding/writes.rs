@@ -17,15 +17,15 @@ use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::{Decoded, RequestHead};
 use verbatim_switch::{Eras, Pass, Resource};
 
-use super::admission::Ticket;
+use super::at_gate::Ticket;
 use super::routing::LookedUp;
-use super::{Forwarder, forwarded, upstream};
-use crate::api::Api;
-use crate::continued::Key;
-use crate::ends::BatchLengths;
-use crate::produce::{self, Judged, Refused};
+use super::{Forwarder, upstream};
+use crate::clients::ends::BatchLengths;
+use crate::messages::api::Api;
+use crate::produce::continued::Key;
+use crate::produce::{Judged, RefusedBatches};
 use crate::translation::producers;
-use crate::upstream::expected::Forwarded;
+use crate::upstream::forwarded::{Forwarded, Kind, Write};
 use crate::upstream::framed;
 
 /// The first version of Produce that can begin a transaction (KIP-890).
@@ -41,42 +41,43 @@ impl<'a> Forwarder<'a> {
         else {
             return Err(Closed::because("the request is not of its API"));
         };
-        if self.shared.translates() {
+        if self.shared.clusters.translates() {
             self.needs.note_batches(&request);
         }
         let Some(pass) = self.admit_write(api, &request, frame.version).await? else { return Ok(()) };
         let eras = Arc::clone(&pass.eras);
         let rules = Arc::clone(&self.shared.rules.borrow());
-        let mut sent = self.note_write(api, &frame, &request, pass);
-        let mut refused = Refused::default();
+        let sent = Forwarded::new(api, &frame, Arc::clone(&eras), Some(pass));
+        let mut write = self.note_write(&request);
+        let mut refused = RefusedBatches::default();
         if self.may_be_misled(&sent) {
-            sent.detour = self.keep_order(&eras, &head, &request).await?;
+            write.detour = self.keep_order(&eras, &head, &request).await?;
         }
-        let leaders = match sent.has_acks_0 {
+        let leaders = match write.has_acks_0 {
             true => Box::pin(self.look_up_leaders(&eras, &request)).await?,
             false => LookedUp::new(),
         };
-        sent.first_batches = self.translate_producers(&eras, &mut request, &mut refused).await?;
+        write.first_batches = self.translate_producers(&eras, &mut request, &mut refused).await?;
         let unjudged = Judged::new(request, frame.version, Arc::clone(&self.watched_as), rules, refused);
-        let judged = produce::judge(self.shared, &eras, unjudged).await;
+        let judged = self.shared.judge().judge(&eras, unjudged).await;
         let mut judged = judged.map_err(Closed::because)?;
         self.unforwarded.withhold(&mut judged);
-        self.send_write(frame, &head, judged, &leaders, sent).await
+        self.send_write(frame, &head, judged, &leaders, sent, write).await
     }
 
     /// Returns what the response needs to know about the request as the client has sent it.
-    fn note_write(
-        &self,
-        api: &'static Api,
-        frame: &Frame<'a>,
-        request: &ProduceRequest,
-        pass: Pass,
-    ) -> Forwarded<'a> {
-        Forwarded {
+    fn note_write(&self, request: &ProduceRequest) -> Write<'a> {
+        Write {
             producer: producers::id(request),
-            written: self.shared.target.as_ref().map(|_| BatchLengths::of(request)).unwrap_or_default(),
+            lengths: self
+                .shared
+                .clusters
+                .target
+                .as_ref()
+                .map(|_| BatchLengths::of(request))
+                .unwrap_or_default(),
             has_acks_0: request.acks == NO_ACKS,
-            ..forwarded(api, frame, Arc::clone(&pass.eras), Some(pass))
+            ..Write::default()
         }
     }
 
@@ -86,7 +87,7 @@ impl<'a> Forwarder<'a> {
         &mut self,
         eras: &Eras,
         request: &mut ProduceRequest,
-        refused: &mut Refused,
+        refused: &mut RefusedBatches,
     ) -> Result<Vec<Key>, Closed> {
         // Connect first: no module may see the records of a client whose login the cluster refuses.
         let shared = self.shared;
@@ -99,7 +100,15 @@ impl<'a> Forwarder<'a> {
         let later = BTreeMap::from_iter(later.map(|era| (era.number, era)));
         let mut first = Vec::new();
         for era in later.into_values() {
-            first.extend(Box::pin(producers::translate(shared, (eras, era), request, pool, refused)).await);
+            let translated = producers::translate(
+                &shared.clusters.switch,
+                &shared.continued,
+                (eras, era),
+                request,
+                pool,
+                refused,
+            );
+            first.extend(Box::pin(translated).await);
         }
         Ok(first)
     }
@@ -111,32 +120,35 @@ impl<'a> Forwarder<'a> {
         judged: Judged,
         looked_up: &LookedUp,
         mut sent: Forwarded<'a>,
+        mut write: Write<'a>,
     ) -> Result<(), Closed> {
         let is_translated = sent.names().any(|(resource, name)| sent.eras.of(resource, name).number > 0);
-        sent.lowered = self.lowered_write(&sent);
-        let is_translated = is_translated || sent.lowered.is_some();
+        write.lowered = self.lowered_write(&sent);
+        let is_translated = is_translated || write.lowered.is_some();
         let is_changed = judged.is_changed() || is_translated || self.may_be_misled(&sent);
         let Judged { mut request, refused, sequences, enlarged, .. } = judged;
-        sent.sequences = sequences;
-        sent.enlarged = enlarged;
-        if sent.has_acks_0 && self.shared.translates() {
+        write.sequences = sequences;
+        write.enlarged = enlarged;
+        if write.has_acks_0 && self.shared.clusters.translates() {
             // A cut-over must know that the broker has the records.
             request.acks = LEADER_ACK;
         } else if !is_changed && looked_up.is_empty() {
+            sent.kind = Kind::Produce(write);
             return self.send(framed(frame.bytes), sent).await;
         }
-        if sent.has_acks_0 && request.topic_data.is_empty() {
+        if write.has_acks_0 && request.topic_data.is_empty() {
             return self.respond(Bytes::new()).await;
         }
-        let version = sent.lowered.unwrap_or(frame.version);
+        let version = write.lowered.unwrap_or(frame.version);
         let encode = |(node, part)| {
             Ok((node, Outgoing::produce(version, frame.correlation_id, head.client_id.as_deref(), part)?))
         };
         let parts = self.by_leader(&mut sent, request, looked_up).await?.into_iter().map(encode);
         let parts = parts.collect::<Result<_, EncodeError>>().map_err(Closed::because)?;
-        if !refused.is_empty() && !sent.has_acks_0 {
-            sent.refused = Some((refused, frame.reserved));
+        if !refused.is_empty() && !write.has_acks_0 {
+            write.refused = Some((refused, frame.reserved));
         }
+        sent.kind = Kind::Produce(write);
         self.send_parts(parts, sent).await
     }
 

@@ -31,7 +31,7 @@ impl Session<'_> {
         if self.is_chosen(era) {
             return self.upstream(era).await?.at_home().await?.ask(frame, Duration::ZERO).await;
         }
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         let mut failure = closed(NO_BROKER);
         let mut brokers = self.shared.brokers.in_turn(role).into_iter().take(BROKERS_MAX);
         let idle_max = if only_reads { IDLE_MAX } else { IDLE_MAX_FOR_CHANGES };
@@ -73,7 +73,7 @@ impl Session<'_> {
         era: &Era,
         broker: Broker,
     ) -> Result<(), ClientError> {
-        let side = self.shared.side(era);
+        let side = self.shared.clusters.side(era);
         let opened = match self.security(side) {
             Ok(security) => {
                 within(

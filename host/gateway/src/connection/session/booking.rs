@@ -8,10 +8,10 @@ use verbatim_client::cluster::Broker;
 use verbatim_switch::Pass;
 
 use super::Session;
-use crate::arrivals::Arrival;
-use crate::config::Role;
-use crate::opening::Caller;
-use crate::translation::split_header;
+use crate::clusters::Role;
+use crate::messages::split_header;
+use crate::switching::arrivals::Arrival;
+use crate::upstream::opening::Caller;
 
 impl Session<'_> {
     pub(in crate::connection) fn book(&self, pass: &Pass) {
@@ -19,7 +19,7 @@ impl Session<'_> {
             return;
         }
         let era = pass.subject.eras(&pass.eras).next().unwrap_or(&pass.eras.rest);
-        if let Some(next) = self.shared.other_side(era) {
+        if let Some(next) = self.shared.clusters.other_side(era) {
             let first = || Arrival {
                 role: next.role,
                 entrance: self.entrance,

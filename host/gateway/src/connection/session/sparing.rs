@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use verbatim_net::client::ClientError;
 use verbatim_net::server::relay::{Closed, Identity};
 use verbatim_protocol::messages::ApiVersionsResponse;
-use verbatim_switch::Eras;
+use verbatim_switch::{Eras, Location};
 
 use super::Session;
 use crate::upstream::expected::Expected;
@@ -25,7 +25,12 @@ impl Session<'_> {
             return result;
         }
         // Once its brokers are no longer listed, their addresses fail like those of dead ones.
-        let last = shared.side(era).versions.last().filter(|_| !shared.switch.directory.is_silent(true));
+        let last = shared
+            .clusters
+            .side(era)
+            .versions
+            .last()
+            .filter(|_| !shared.clusters.switch.directory.is_silent(Location::Away));
         last.map(Arc::unwrap_or_clone).ok_or_else(|| Closed::because("its cluster does not answer"))
     }
 
@@ -50,7 +55,7 @@ impl Session<'_> {
     /// dropped. Waits for the earlier responses, which writes on a new connection could overtake.
     pub(in crate::connection) async fn abandon(&mut self, eras: &Eras) -> Result<(), ClientError> {
         let era = self.chosen_era(eras);
-        let role = self.shared.side(era).role;
+        let role = self.shared.clusters.side(era).role;
         if !eras.is_away(era) || !self.pools.contains_key(&role) {
             return Ok(());
         }

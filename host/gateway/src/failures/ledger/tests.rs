@@ -4,8 +4,8 @@ use tokio::time::Instant;
 use verbatim_switch::Resource;
 
 use super::{APPLICATIONS_MAX, Cause, ENTRIES_MAX, Ledger, Outcome, Place};
-use crate::api::{FETCH, METADATA, PRODUCE, SASL_AUTHENTICATE};
-use crate::config::Role;
+use crate::clusters::Role;
+use crate::messages::api::{FETCH, METADATA, PRODUCE, SASL_AUTHENTICATE};
 
 const PLACE: Place = Place { era: 1, role: Role::Target };
 const DENIED: i16 = 29;

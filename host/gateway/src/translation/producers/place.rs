@@ -6,7 +6,7 @@ use verbatim_client::cluster::Partition;
 use verbatim_switch::{Era, Identity, NextSequence};
 
 use super::checksum::with_header;
-use crate::continued::Key;
+use crate::produce::continued::Key;
 use crate::produce::retries::distance;
 
 /// A sequence up to this far below the first one after the switch counts as earlier. Beyond that, it counts as wrapped

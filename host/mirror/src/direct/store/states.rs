@@ -10,7 +10,7 @@ use bytes::Bytes;
 use verbatim_client::cluster::ClusterError;
 use verbatim_client::table::register::{Proposal, proposal_key, step_of};
 
-use super::{Store, Table, decode, encode, key, lock, unreadable};
+use super::{Store, Table, decode, encode, key, unreadable};
 use crate::direct::records::{Claim, CopyState, HeldConfigs, Lowering, Promotion, Record as _, Stage};
 use crate::mutant::Mutant;
 
@@ -48,7 +48,7 @@ impl Table {
 impl Store {
     /// Returns the state of a name, whose claim may belong to a deleted topic.
     pub(crate) fn state(&self, topic: &str) -> Result<Arc<CopyState>, ClusterError> {
-        let current = lock(&self.0.table).states.get(topic).cloned();
+        let current = self.0.table.lock().states.get(topic).cloned();
         match current {
             Some(Proposal { step, value }) => {
                 value.ok_or_else(|| unreadable(&format!("{topic}/{STAGE}/{step}")))
@@ -92,7 +92,7 @@ impl Store {
 
     /// Returns all names that are or were claimed.
     pub(crate) fn claimed(&self) -> BTreeSet<String> {
-        let table = lock(&self.0.table);
+        let table = self.0.table.lock();
         table.values.keys().filter_map(|key| key.strip_suffix("/claim")).map(str::to_owned).collect()
     }
 

@@ -1,10 +1,8 @@
 //! Sends the events of a mirror.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
-use crate::lock;
 use crate::mirror::state::Event;
 
 /// Number of buffered events. A slower receiver loses the oldest ones.
@@ -21,13 +19,13 @@ impl Events {
     }
 
     pub(super) fn send(&self, event: Event) {
-        if let Some(sender) = lock(&self.0).as_ref() {
+        if let Some(sender) = self.0.lock().as_ref() {
             // There may be no receiver.
             let _ = sender.send(event);
         }
     }
 
     pub(super) fn close(&self) {
-        lock(&self.0).take();
+        self.0.lock().take();
     }
 }

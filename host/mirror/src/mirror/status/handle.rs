@@ -1,9 +1,10 @@
 //! The status of one partition.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
 use verbatim_client::exact_producer::SourcePosition;
@@ -11,7 +12,6 @@ use verbatim_client::exact_producer::SourcePosition;
 use super::events::Events;
 use super::sizes::{Offsets, Sizes};
 use crate::inventory::{self, Item, Kind, ReasonCode, now_ms};
-use crate::lock;
 use crate::mirror::partition_error::{FatalError, RetriableError, remedy_of};
 use crate::mirror::state::{Event, PartitionStatus, Skipped, State};
 
@@ -113,13 +113,13 @@ impl StatusHandle {
 
     /// Makes the partition's item a danger.
     pub(in crate::mirror) fn note_loss(&self) {
-        lock(&self.inner).has_lost = true;
+        self.inner.lock().has_lost = true;
     }
 
     /// Returns the partition's item of the inventory.
     pub(in crate::mirror) fn item(&self) -> Item {
         let status = self.status();
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let state = match status.state {
             State::Paused if inner.is_promoted => inventory::State::Promoted,
             State::Diverged if inner.is_promoted => inventory::State::Stranded,
@@ -146,18 +146,18 @@ impl StatusHandle {
 
     /// Returns the end of the copy if it was verified to contain the source's records, even during an outage.
     pub(in crate::mirror) fn verified_end(&self) -> Option<i64> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         (inner.is_promoted || matches!(inner.status.state, State::Mirroring | State::CaughtUp))
             .then_some(inner.status.end)
     }
 
     pub(in crate::mirror) fn is_promoted(&self) -> bool {
-        lock(&self.inner).is_promoted
+        self.inner.lock().is_promoted
     }
 
     /// Records that the copy was promoted with this end. `stranded` describes records of the source that it lacks.
     pub(in crate::mirror) fn promoted(&self, end: i64, stranded: Option<FatalError>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.is_promoted = true;
         inner.status.end = end;
         inner.listed_end = -1;
@@ -171,22 +171,22 @@ impl StatusHandle {
     }
 
     pub(in crate::mirror) fn differs(&self, difference: Option<String>) {
-        lock(&self.inner).difference = difference;
+        self.inner.lock().difference = difference;
     }
 
     /// Returns true if the partition is being copied or has caught up, even during an outage.
     pub(in crate::mirror) fn is_copying(&self) -> bool {
-        matches!(lock(&self.inner).status.state, State::Mirroring | State::CaughtUp)
+        matches!(self.inner.lock().status.state, State::Mirroring | State::CaughtUp)
     }
 
     /// Returns the same state as [`Self::status`].
     pub(in crate::mirror) fn state(&self) -> State {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         inner.shown_silence().map_or(inner.status.state, |silence| silence.state)
     }
 
     pub(in crate::mirror) fn status(&self) -> PartitionStatus {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let mut status = inner.status.clone();
         let mut behind = inner.behind();
         if let Some(silence) = inner.shown_silence() {
@@ -209,52 +209,52 @@ impl StatusHandle {
     /// Changes the state and sends an event about a new one.
     pub(in crate::mirror) fn enter(&self, state: State, reason: Option<String>) {
         let is_retry = state == State::Aligning || (state == State::Mirroring && self.is_behind());
-        if !(is_retry && lock(&self.inner).is_stalled) {
+        if !(is_retry && self.inner.lock().is_stalled) {
             self.change(state, reason, remedy_of(state));
         }
     }
 
     /// Ends a failure after progress that does not make the copy usable yet.
     pub(in crate::mirror) fn resume_aligning(&self) {
-        if lock(&self.inner).is_stalled {
+        if self.inner.lock().is_stalled {
             self.change(State::Aligning, None, None);
         }
     }
 
     /// Records that a mirror with `once` copies the partition again.
     pub(in crate::mirror) fn reopen(&self) {
-        lock(&self.inner).is_complete = false;
+        self.inner.lock().is_complete = false;
         self.enter(State::Aligning, None);
     }
 
     /// Records that a mirror with `once` has copied the partition.
     pub(in crate::mirror) fn complete(&self) {
         self.enter(State::CaughtUp, None);
-        lock(&self.inner).is_complete = true;
+        self.inner.lock().is_complete = true;
         self.set_silence(None);
     }
 
     /// Returns true from [`Self::complete`] until [`Self::reopen`].
     pub(in crate::mirror) fn is_complete(&self) -> bool {
-        lock(&self.inner).is_complete
+        self.inner.lock().is_complete
     }
 
     /// Records a temporary failure.
     pub(in crate::mirror) fn wait(&self, pass: RetriableError) {
-        lock(&self.inner).is_denied = pass.is_denied;
+        self.inner.lock().is_denied = pass.is_denied;
         let remedy = pass.remedy.or_else(|| remedy_of(State::Waiting));
         self.change(State::Waiting, Some(pass.reason), remedy);
-        lock(&self.inner).is_stalled = pass.is_stall;
+        self.inner.lock().is_stalled = pass.is_stall;
     }
 
     pub(in crate::mirror) fn fatal(&self, fatal: FatalError) {
-        lock(&self.inner).is_denied = fatal.is_denied;
-        lock(&self.inner).code = fatal.code;
+        self.inner.lock().is_denied = fatal.is_denied;
+        self.inner.lock().code = fatal.code;
         self.change(fatal.state, Some(fatal.reason), Some(fatal.remedy.to_owned()));
     }
 
     pub(super) fn set_silence(&self, silence: Option<Silence>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let hidden_by = |inner: &Inner| inner.shown_silence().map(|silence| silence.state);
         let before = hidden_by(&inner);
         inner.silence = silence.filter(|_| !inner.is_complete);
@@ -270,7 +270,7 @@ impl StatusHandle {
 
     /// Updates the state of the source.
     pub(in crate::mirror) fn source(&self, source: SourcePosition) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.confirmed_ms = Some(now_ms());
         if source.epoch != inner.status.source_epoch || source.end < inner.fetched_end {
             // The source may have lost records.
@@ -285,12 +285,12 @@ impl StatusHandle {
 
     /// Returns the source's leader epoch while the copy works off a backlog.
     pub(in crate::mirror) fn epoch_if_catching_up(&self) -> Option<i32> {
-        lock(&self.inner).epoch_if_catching_up()
+        self.inner.lock().epoch_if_catching_up()
     }
 
     /// Updates the end of the source with a response under that epoch.
     pub(in crate::mirror) fn listed(&self, epoch: i32, end: i64) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         if inner.epoch_if_catching_up() == Some(epoch) {
             // The copy would never reach an end that the source has lost.
             let highest = end.max(inner.fetched_end);
@@ -303,12 +303,12 @@ impl StatusHandle {
 
     /// Takes note of the size and the offsets of the source's batches that a direct copy writes next.
     pub(in crate::mirror) fn rewrites(&self, bytes: usize, offsets: u64) {
-        lock(&self.inner).sizes.rewrites(bytes as u64, offsets);
+        self.inner.lock().sizes.rewrites(bytes as u64, offsets);
     }
 
     /// Updates the end of the copy after an alignment or truncation.
     pub(in crate::mirror) fn end(&self, end: i64) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.status.end = end;
         inner.listed_end = -1;
         inner.sizes.found(end);
@@ -319,11 +319,11 @@ impl StatusHandle {
 
     /// Records an acknowledged write.
     pub(in crate::mirror) fn acknowledged(&self, end: i64, amount: Amount) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         if inner.is_stalled && end > inner.status.end {
             drop(inner);
             self.change(State::Mirroring, None, None);
-            inner = lock(&self.inner);
+            inner = self.inner.lock();
         }
         let moved = end.saturating_sub(inner.status.end);
         let above_start = moved.min(end.saturating_sub(inner.status.source_start));
@@ -347,43 +347,43 @@ impl StatusHandle {
 
     /// Updates the size of the copy in bytes.
     pub(in crate::mirror) fn copy_is(&self, bytes: u64) {
-        lock(&self.inner).sizes.copy_is(bytes);
+        self.inner.lock().sizes.copy_is(bytes);
     }
 
     /// Updates the size of the source's log in bytes.
     pub(in crate::mirror) fn source_is(&self, bytes: u64) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let offsets = inner.offsets();
         inner.sizes.source_is(bytes, offsets);
     }
 
     pub(in crate::mirror) fn sizes(&self) -> Sizes {
-        lock(&self.inner).sizes
+        self.inner.lock().sizes
     }
 
     /// Returns true if the source does not answer or refuses the mirror, so that its last known state may be outdated.
     pub(in crate::mirror) fn is_source_silent(&self) -> bool {
-        lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
+        self.inner.lock().silence.as_ref().is_some_and(|silence| silence.is_source)
     }
 
     /// Returns true if this mirror has copied a record that is at most this old.
     pub(in crate::mirror) fn has_copied_within(&self, age: Duration) -> bool {
-        Duration::from_millis(now_ms().saturating_sub(lock(&self.inner).newest_ms)) <= age
+        Duration::from_millis(now_ms().saturating_sub(self.inner.lock().newest_ms)) <= age
     }
 
     pub(in crate::mirror) fn is_behind(&self) -> bool {
-        lock(&self.inner).offsets().behind() > 0
+        self.inner.lock().offsets().behind() > 0
     }
 
     /// Returns true from the first alignment on until the partition stops.
     pub(in crate::mirror) fn is_active(&self) -> bool {
-        let status = &lock(&self.inner).status;
+        let status = &self.inner.lock().status;
         status.source_end >= 0 && !status.state.is_stopped()
     }
 
     /// Records skipped offsets. Replaces an earlier entry with the same start, which was retried.
     pub(in crate::mirror) fn skipped(&self, skipped: Skipped) {
-        let all = &mut lock(&self.inner).status.skipped;
+        let all = &mut self.inner.lock().status.skipped;
         all.retain(|before| before.from != skipped.from);
         all.push(skipped);
     }
@@ -401,7 +401,7 @@ impl StatusHandle {
     }
 
     fn change(&self, state: State, reason: Option<String>, remedy: Option<String>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.is_stalled = false;
         let status = &mut inner.status;
         if status.state == state && status.reason == reason {

@@ -1,9 +1,10 @@
 //! The status of a whole mirror: its inventory, the figures of its partitions, notes, and events.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use uuid::Uuid;
 use verbatim_client::cluster::Partition;
@@ -11,7 +12,6 @@ use verbatim_client::cluster::Partition;
 use super::events::Events;
 use super::handle::{Silence, StatusHandle};
 use crate::inventory::{self, Inventory, Item, Kind, Note, now_ms};
-use crate::lock;
 use crate::mirror::state::{BrokerStatus, Event, GroupStatus, PartitionStatus, Snapshot, State, TopicNote};
 
 /// The maximum number of failed groups and ACLs in the reports of copies.
@@ -73,20 +73,20 @@ impl StatusRegistry {
     /// first use.
     pub(in crate::mirror) fn handle(&self, partition: &Partition, copy: &str) -> Arc<StatusHandle> {
         let new = || Arc::new(StatusHandle::new(partition, copy, Arc::clone(&self.events)));
-        Arc::clone(lock(&self.partitions).entry(partition.clone()).or_insert_with(new))
+        Arc::clone(self.partitions.lock().entry(partition.clone()).or_insert_with(new))
     }
 
     /// Lets the partitions of a topic begin with a new status.
     pub(in crate::mirror) fn forget(&self, topic: &str) {
-        lock(&self.partitions).retain(|partition, _| partition.topic != topic);
+        self.partitions.lock().retain(|partition, _| partition.topic != topic);
     }
 
     pub(in crate::mirror) fn set_topic_id(&self, topic: &str, id: Uuid) {
-        lock(&self.topic_ids).insert(topic.to_owned(), id);
+        self.topic_ids.lock().insert(topic.to_owned(), id);
     }
 
     pub(in crate::mirror) fn topic_ids(&self) -> HashMap<String, Uuid> {
-        lock(&self.topic_ids).clone()
+        self.topic_ids.lock().clone()
     }
 
     /// Replaces the items of a section, and sends an event for each new note about them.
@@ -98,7 +98,7 @@ impl StatusRegistry {
         };
         let notes: Vec<TopicNote> =
             Note::all(items.iter().filter(|item| self.is_notable(item))).into_iter().map(note).collect();
-        let before = lock(&self.sections).insert(section, (items, notes.clone()));
+        let before = self.sections.lock().insert(section, (items, notes.clone()));
         let before: HashSet<_> =
             before.into_iter().flat_map(|(_, notes)| notes).map(|note| (note.topic, note.text)).collect();
         for note in
@@ -114,7 +114,7 @@ impl StatusRegistry {
         let first = || Partition { topic: item.name.clone(), index: 0 };
         match item.state {
             Copied | Paused | Pending | Unknown => false,
-            Denied | Failed if item.kind == Kind::Topic => !lock(&self.partitions).contains_key(&first()),
+            Denied | Failed if item.kind == Kind::Topic => !self.partitions.lock().contains_key(&first()),
             _ => true,
         }
     }
@@ -122,17 +122,17 @@ impl StatusRegistry {
     /// Records that a section cannot be confirmed. `cause` replaces its item for [all](inventory::ALL).
     pub(in crate::mirror) fn outdate(&self, section: Kind, cause: Item) {
         let mut items =
-            lock(&self.sections).get(&section).map(|(items, _)| items.clone()).unwrap_or_default();
+            self.sections.lock().get(&section).map(|(items, _)| items.clone()).unwrap_or_default();
         items.retain(|item| (item.kind, &item.name) != (cause.kind, &cause.name));
         items.iter_mut().for_each(|item| item.outdate(cause.reason.as_deref().unwrap_or_default()));
         items.insert(0, cause);
-        lock(&self.sections).entry(section).or_default().0 = items;
+        self.sections.lock().entry(section).or_default().0 = items;
     }
 
     /// Returns all items. Confirmations that are older than `valid` do not count.
     pub(in crate::mirror) fn inventory(&self, valid: Option<Duration>) -> Inventory {
         let mut items: Vec<Item> =
-            lock(&self.sections).values().flat_map(|(items, _)| items.clone()).collect();
+            self.sections.lock().values().flat_map(|(items, _)| items.clone()).collect();
         let valid_ms = valid.and_then(|valid| u64::try_from(valid.as_millis()).ok());
         let oldest = valid_ms.map(|valid_ms| now_ms().saturating_sub(valid_ms));
         for item in items.iter_mut().filter(|item| item.confirmed_ms < oldest) {
@@ -145,14 +145,14 @@ impl StatusRegistry {
     /// Returns the first groups and ACLs that need an operator, each with the topics that it is known to affect.
     pub(in crate::mirror) fn failed_groups_and_acls(&self) -> Vec<(Item, HashSet<String>)> {
         let failed: Vec<Item> = {
-            let sections = lock(&self.sections);
+            let sections = self.sections.lock();
             let items = [Kind::Group, Kind::Acl]
                 .into_iter()
                 .filter_map(|kind| sections.get(&kind))
                 .flat_map(|(items, _)| items);
             items.filter(|item| item.state.needs_operator()).take(FAILED_MAX).cloned().collect()
         };
-        let groups = lock(&self.groups);
+        let groups = self.groups.lock();
         let with_topics = |item: Item| {
             let its = groups.iter().filter(|one| item.kind == Kind::Group && one.group == item.name);
             let topics = its.map(|one| one.topic.clone()).collect();
@@ -168,7 +168,7 @@ impl StatusRegistry {
 
     fn add_note(&self, topic: &str, kind: NoteKind, text: String) {
         let note = TopicNote { topic: topic.to_owned(), text, is_failure: false };
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         if notes.iter().all(|(_, known)| *known != note) {
             notes.push((kind, note.clone()));
             self.events.send(Event::Note(note));
@@ -183,7 +183,8 @@ impl StatusRegistry {
         texts: impl IntoIterator<Item = String>,
     ) {
         let texts = Vec::from_iter(texts);
-        lock(&self.notes)
+        self.notes
+            .lock()
             .retain(|(its, note)| *its != kind || note.topic != topic || texts.contains(&note.text));
         texts.into_iter().for_each(|text| self.add_note(topic, kind, text));
     }
@@ -194,12 +195,12 @@ impl StatusRegistry {
         let what = action(section);
         let kind = NoteKind::Failure(section);
         tracing::debug!(what, %why, "there will be another attempt");
-        let is_outage = lock(&self.partitions).values().any(|handle| handle.state().is_outage());
+        let is_outage = self.partitions.lock().values().any(|handle| handle.state().is_outage());
         if is_outage {
             return;
         }
         let text = format!("{what} fails: {why}; there will be another attempt");
-        let mut notes = lock(&self.notes);
+        let mut notes = self.notes.lock();
         match notes.iter_mut().find(|(its, _)| *its == kind) {
             Some((_, note)) => note.text = text,
             None => {
@@ -213,7 +214,7 @@ impl StatusRegistry {
     /// Removes the note about a failed action once it succeeds.
     pub(in crate::mirror) fn works(&self, section: Kind) {
         let kind = NoteKind::Failure(section);
-        if lock(&self.notes).iter().any(|(its, _)| *its == kind) {
+        if self.notes.lock().iter().any(|(its, _)| *its == kind) {
             self.set_notes("", kind, None);
             self.done("", format!("{} works again", action(section)));
         }
@@ -229,21 +230,21 @@ impl StatusRegistry {
     }
 
     pub(in crate::mirror) fn snapshot(&self) -> Snapshot {
-        let partitions = lock(&self.partitions).values().map(|handle| handle.status()).collect();
-        let mut notes = Vec::from_iter(lock(&self.notes).iter().map(|(_, note)| note.clone()));
-        notes.extend(lock(&self.sections).values().flat_map(|(_, notes)| notes.clone()));
+        let partitions = self.partitions.lock().values().map(|handle| handle.status()).collect();
+        let mut notes = Vec::from_iter(self.notes.lock().iter().map(|(_, note)| note.clone()));
+        notes.extend(self.sections.lock().values().flat_map(|(_, notes)| notes.clone()));
         notes.sort_by(|a, b| a.topic.cmp(&b.topic));
         Snapshot {
             partitions,
             notes,
-            groups: lock(&self.groups).clone(),
-            brokers: lock(&self.brokers).clone(),
+            groups: self.groups.lock().clone(),
+            brokers: self.brokers.lock().clone(),
         }
     }
 
     /// Returns all partitions that are currently not copied, except for paused ones.
     pub(in crate::mirror) fn uncopied(&self) -> BTreeMap<Partition, PartitionStatus> {
-        let cells = lock(&self.partitions);
+        let cells = self.partitions.lock();
         let is_copied = |state| matches!(state, State::Mirroring | State::CaughtUp | State::Paused);
         let found = cells.iter().filter(|(_, handle)| !is_copied(handle.state()));
         found.map(|(partition, handle)| (partition.clone(), handle.status())).collect()
@@ -252,7 +253,7 @@ impl StatusRegistry {
     /// Does the same as [`Self::uncopied`], with the state and the item of each partition.
     pub(in crate::mirror) fn uncopied_items(&self) -> BTreeMap<Partition, (State, Item)> {
         let uncopied = self.uncopied();
-        let cells = lock(&self.partitions);
+        let cells = self.partitions.lock();
         let with_item = |(of, status): (Partition, PartitionStatus)| {
             cells.get(&of).map(|handle| (of, (status.state, handle.item())))
         };
@@ -266,12 +267,12 @@ impl StatusRegistry {
 
     /// Returns the statuses of all partitions.
     pub(in crate::mirror) fn cells(&self) -> Vec<(Partition, Arc<StatusHandle>)> {
-        lock(&self.partitions).iter().map(|(of, handle)| (of.clone(), Arc::clone(handle))).collect()
+        self.partitions.lock().iter().map(|(of, handle)| (of.clone(), Arc::clone(handle))).collect()
     }
 
     /// Replaces the status of the groups' offsets.
     pub(in crate::mirror) fn set_groups(&self, groups: Vec<GroupStatus>) {
-        *lock(&self.groups) = groups;
+        *self.groups.lock() = groups;
     }
 
     /// Updates the partitions whose brokers do not answer.
@@ -283,7 +284,7 @@ impl StatusRegistry {
 
     /// Replaces the status of all brokers.
     pub(in crate::mirror) fn set_brokers(&self, brokers: Vec<BrokerStatus>) {
-        *lock(&self.brokers) = brokers;
+        *self.brokers.lock() = brokers;
     }
 
     /// Ends the events.

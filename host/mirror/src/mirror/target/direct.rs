@@ -8,8 +8,9 @@ mod tightening;
 mod trials;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OnceCell, Semaphore};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, Permit as _, id_text};
@@ -29,7 +30,6 @@ use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
 
 use crate::direct::transactions::Coordinators;
 use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
-use crate::lock;
 use crate::mirror::config::{MirrorConfig, OnDataLost};
 use crate::mirror::partition_error::{PartitionError, RetriableError, Side};
 use crate::mirror::topic::Topic;
@@ -193,7 +193,7 @@ impl DirectTarget {
     }
 
     pub(in crate::mirror) fn filling(&self, leader: i32) -> Arc<Semaphore> {
-        let mut all = lock(&self.filling);
+        let mut all = self.filling.lock();
         Arc::clone(all.entry(leader).or_insert_with(|| Arc::new(Semaphore::new(FILLING_MAX))))
     }
 
@@ -252,7 +252,7 @@ impl DirectTarget {
     }
 
     fn unclaimed(&self) -> MutexGuard<'_, Unclaimed> {
-        lock(&self.unclaimed)
+        self.unclaimed.lock()
     }
 
     fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {

@@ -5,8 +5,9 @@
 mod continued;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use proptest::prelude::*;
 use uuid::Uuid;
 use verbatim_batch::Header;
@@ -251,7 +252,7 @@ impl State {
 
 impl Moving {
     fn asked(&self) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.advance();
         state
     }

@@ -9,7 +9,6 @@ use verbatim_protocol::clock::now_ms;
 use super::Registry;
 use crate::registries::api::{Failure, Version};
 use crate::registries::history;
-use crate::remote::lock;
 
 impl Registry {
     /// Returns true while it waits for the end of a rate limit, or lists versions.
@@ -19,7 +18,7 @@ impl Registry {
 
     /// Lists all versions for a rule.
     pub(super) async fn list_for_rule(&self, question: &Question, subject: &str) -> Result<(), String> {
-        let qualified = lock(&self.cache).qualified(question);
+        let qualified = self.cache.lock().qualified(question);
         let listed = self.list(subject, qualified.as_deref().unwrap_or(subject)).await;
         // The subject has at least the version of a record, so an empty list would hide the others.
         let hidden =
@@ -40,7 +39,7 @@ impl Registry {
             let key = (*id, subject.to_owned());
             let subjects = BTreeSet::from([subject.to_owned()]);
             self.saved.write(&key, Some(&(source.clone(), subjects.clone())));
-            lock(&self.cache).insert(key, Ok(source.clone()), subjects);
+            self.cache.lock().insert(key, Ok(source.clone()), subjects);
         }
         Ok(versions.into_iter().map(|version| version.id).collect())
     }
@@ -50,16 +49,16 @@ impl Registry {
         self.listings.fetch_add(1, Relaxed);
         let asked_ms = now_ms();
         self.read_saved_history(subject);
-        let mut known = lock(&self.histories).fetched(subject);
+        let mut known = self.histories.lock().fetched(subject);
         let listed = self.api.versions(name, &mut known).await;
         let listed = match listed {
             Ok(versions) if !versions.is_empty() => {
-                let all = lock(&self.histories).insert(subject, versions, asked_ms);
+                let all = self.histories.lock().insert(subject, versions, asked_ms);
                 self.saved.write(&history::key(subject), Some(&all));
                 Ok(all)
             }
             other => {
-                lock(&self.histories).keep(subject, known.into_values().collect());
+                self.histories.lock().keep(subject, known.into_values().collect());
                 other
             }
         };
@@ -70,17 +69,17 @@ impl Registry {
     /// Lets the known versions of a subject serve although they cannot be listed. Returns false if there are none.
     pub(super) fn prolong_history(&self, subject: &str) -> bool {
         self.read_saved_history(subject);
-        let mut histories = lock(&self.histories);
+        let mut histories = self.histories.lock();
         histories.prolong(subject, now_ms());
         histories.has(subject)
     }
 
     /// Reads the versions that an earlier process has saved, as a list that is too old to serve.
     fn read_saved_history(&self, subject: &str) {
-        if !lock(&self.histories).has(subject)
+        if !self.histories.lock().has(subject)
             && let Some(versions) = self.saved.read(&history::key(subject))
         {
-            lock(&self.histories).insert(subject, versions, i64::MIN);
+            self.histories.lock().insert(subject, versions, i64::MIN);
         }
     }
 }

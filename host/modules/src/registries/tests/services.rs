@@ -31,7 +31,7 @@ async fn redpanda_forbids_unknown_ids() {
     assert!(mock.registries.problems().is_empty());
 
     assert!(mock.ask(2, "foreign").await.unwrap_err().contains("403"));
-    lock(&mock.responses).insert("/schemas/ids/0/versions?deleted=true".to_owned(), (403, Value::Null));
+    mock.responses.lock().insert("/schemas/ids/0/versions?deleted=true".to_owned(), (403, Value::Null));
     assert!(mock.registries.probe(&mock.url).await.unwrap_err().contains("describe the registry"));
 }
 
@@ -61,7 +61,7 @@ async fn karapace_conceals_what_the_login_may_not_read() {
     assert!(mock.registries.problems().is_empty());
 
     // The permission is revoked. After a restart, the saved schema is the only one.
-    lock(&mock.responses).clear();
+    mock.responses.lock().clear();
     mock.registries = restart();
     assert!(is_found(&mock.ask(1, "s").await));
     assert_eq!(mock.registries.problems().len(), 1);

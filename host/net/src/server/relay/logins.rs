@@ -1,10 +1,10 @@
 //! The logins of clients at a gateway, which logs in at a cluster for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use parking_lot::Mutex;
 use verbatim_protocol::request::Decoded;
 use verbatim_protocol::{ApiKey, ErrorCode, Request, RequestHead, Response, response};
 
@@ -117,7 +117,7 @@ pub struct DerivedKeys(Mutex<BTreeMap<ScramMechanism, (Password, ScramKeys)>>);
 
 impl DerivedKeys {
     pub fn of(&self, mechanism: ScramMechanism, user: &str, password: Password) -> Option<ScramKeys> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.get(&mechanism).is_none_or(|(its, _)| *its != password) {
             let keys = ScramKeys::of_password(mechanism, user, &password.0.0)?;
             known.insert(mechanism, (password, keys));

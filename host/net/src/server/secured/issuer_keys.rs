@@ -1,12 +1,13 @@
 //! The public keys of a token issuer. The last ones stay valid during its outage.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::{Request, Uri};
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::JwkSet;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use verbatim_protocol::files::{expand_home, read_text};
 
@@ -67,7 +68,7 @@ impl IssuerKeys {
     pub(super) async fn keep_reading(self: Arc<Self>) {
         loop {
             let is_fresh = matches!(
-                (&self.source, &*self.known()),
+                (&self.source, &*self.known.lock()),
                 (Source::Server(..), Known { keys: Some((_, read)), failure: None }) if read.elapsed() < USUAL
             );
             if !is_fresh {
@@ -79,7 +80,7 @@ impl IssuerKeys {
     }
 
     pub(super) fn failure(&self) -> Option<String> {
-        self.known().failure.clone()
+        self.known.lock().failure.clone()
     }
 
     /// Returns the key with this id, or the only key.
@@ -103,7 +104,7 @@ impl IssuerKeys {
     }
 
     fn get(&self, id: Option<&str>) -> Option<Result<DecodingKey, Denial>> {
-        let known = self.known();
+        let known = self.known.lock();
         let (set, _) = known.keys.as_ref()?;
         let found = match id {
             Some(id) => set.find(id),
@@ -112,15 +113,11 @@ impl IssuerKeys {
         Some(DecodingKey::from_jwk(found?).map_err(|error| error.to_string().into()))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn refresh(&self) {
         match self.read().await {
-            Ok(keys) => *self.known() = Known { keys: Some((keys, Instant::now())), failure: None },
+            Ok(keys) => *self.known.lock() = Known { keys: Some((keys, Instant::now())), failure: None },
             Err(error) => {
-                if self.known().failure.replace(error.clone()).is_none() {
+                if self.known.lock().failure.replace(error.clone()).is_none() {
                     tracing::warn!(error, "the keys that verify tokens cannot be read");
                 }
             }

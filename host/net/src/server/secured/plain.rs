@@ -1,8 +1,8 @@
 //! The users of the mechanism PLAIN, whose passwords are in the properties of the listener.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use ring::hmac;
 
 use crate::properties::{JAAS, Properties, PropertyError, Secret};
@@ -26,12 +26,12 @@ impl PlainUsers {
 
     /// Reads the passwords again. After an error, the previous ones stay.
     pub(super) fn refresh(&self) -> Result<(), PropertyError> {
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.file.lock();
         if let Some(changed) = file.changed()? {
             *file = changed;
         }
         let read = plain_passwords(&file.of_listener(&self.listener)?)?;
-        *self.passwords.lock().unwrap_or_else(PoisonError::into_inner) = read;
+        *self.passwords.lock() = read;
         Ok(())
     }
 
@@ -47,7 +47,7 @@ impl PlainUsers {
         if !as_user.is_empty() && as_user != user {
             return Err("it asks to act as another user".into());
         }
-        let expected = self.passwords.lock().unwrap_or_else(PoisonError::into_inner).get(user).cloned();
+        let expected = self.passwords.lock().get(user).cloned();
         // An unknown name may be a password, so it stays out of the log.
         let expected = expected.ok_or(Denial::WRONG)?;
         // Comparing signatures takes the same time for all wrong passwords.

@@ -2,12 +2,11 @@
 //!
 //! A broker answers the requests of one connection in turn, and all groups and members write at once after a switch.
 
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use verbatim_client::cluster::ClusterError;
 use verbatim_client::table::Entry;
-
-use crate::lock;
 
 type Outcome = Result<(), ClusterError>;
 
@@ -31,7 +30,7 @@ impl Combiner {
         send: impl FnOnce(Vec<Entry>) -> F,
     ) -> Outcome {
         let own = Arc::new(Write { entries, outcome: OnceLock::new() });
-        lock(&self.waiting).push(Arc::downgrade(&own));
+        self.waiting.lock().push(Arc::downgrade(&own));
         let _turn = self.turn.lock().await;
         if let Some(outcome) = own.outcome.get() {
             return outcome.clone();
@@ -43,7 +42,7 @@ impl Combiner {
     }
 
     fn due(&self) -> Vec<Arc<Write>> {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|write| write.upgrade().is_some_and(|write| write.outcome.get().is_none()));
         waiting.iter().filter_map(Weak::upgrade).collect()
     }
@@ -64,7 +63,7 @@ mod tests {
         let requests = &Mutex::new(Vec::new());
         let send = |entries: Vec<Entry>| async move {
             let keys = String::from_iter(entries.into_iter().map(|(key, _)| key));
-            lock(requests).push(keys.clone());
+            requests.lock().push(keys.clone());
             sleep(Duration::from_secs(10)).await;
             if keys.contains('!') { Err(ClusterError::Unknown(keys)) } else { Ok(()) }
         };
@@ -74,7 +73,7 @@ mod tests {
             Some(timeout(Duration::from_secs(until - from), write).await.ok()?.is_ok())
         }))
         .await;
-        (lock(requests).clone(), outcomes)
+        (requests.lock().clone(), outcomes)
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ use verbatim_protocol::names::GATEWAYS_TOPIC as TOPIC;
 
 use super::{Store, partition};
 use crate::cluster::permissions::{READ, WRITE, denied_topics};
+use crate::ignored::Ignored as _;
 
 const REPLICAS: usize = 3;
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
@@ -75,7 +76,10 @@ impl Store {
     /// Asks for the topic's leader. A broker that is cut off would report an old end for ever.
     pub(crate) async fn find_leader(&self) {
         // The next read reports any error.
-        _ = self.reading.partition(&partition(), true).await;
+        self.reading
+            .partition(&partition(), true)
+            .await
+            .ignored("the leader of the gateways' topic is unknown");
     }
 
     /// Returns the number of the topic's replicas if a cluster of this size should give it more.
@@ -87,7 +91,12 @@ impl Store {
     async fn create(&self) -> anyhow::Result<()> {
         let brokers = self.reading.brokers().await.map_err(|error| self.explained(&error))?;
         // Managed services refuse some configs and numbers of replicas.
-        if self.create_with(brokers.len().clamp(1, REPLICAS).try_into()?, CONFIGS).await.is_err() {
+        if self
+            .create_with(brokers.len().clamp(1, REPLICAS).try_into()?, CONFIGS)
+            .await
+            .ignored("the topic of the gateways is created with the cluster's defaults instead")
+            .is_none()
+        {
             self.create_with(-1, &[COMPACT]).await?;
         }
         tracing::warn!(

@@ -13,6 +13,7 @@ use crate::cluster::limits::{
 };
 use crate::cluster::link::ClusterLink;
 use crate::command::survey::{FoundGroup, Survey};
+use crate::ignored::Ignored as _;
 use crate::records::accesses::Operation;
 use crate::records::report::Report;
 use crate::verdicts::{Clusters, Concern, Doubt, requests, settings};
@@ -41,8 +42,15 @@ pub(super) struct Abilities {
 impl Abilities {
     /// Reads the configs, and tries what these `clients` need.
     pub(super) async fn read(link: &ClusterLink, clients: Option<&Survey>) -> Self {
-        let brokers =
-            Vec::from_iter(link.cluster.brokers().await.unwrap_or_default().iter().map(|one| one.id));
+        let brokers = Vec::from_iter(
+            link.cluster
+                .brokers()
+                .await
+                .ignored("the abilities of a cluster are unknown")
+                .unwrap_or_default()
+                .iter()
+                .map(|one| one.id),
+        );
         let Some(any) = brokers.last() else { return Self::default() };
         let configs = link.broker_configs(*any).await;
         let mut found = Self { configs, brokers: brokers.len().try_into().unwrap_or(0), ..Self::default() };

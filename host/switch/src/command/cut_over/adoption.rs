@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::{TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
@@ -18,12 +18,10 @@ use verbatim_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse,
 
 use super::suspending::whenever;
 use super::{CutOver, PATIENCE, next_handover};
-use crate::cluster::store::entry;
 use crate::command::leaving::Leaving;
 use crate::command::survey::{Survey, Transaction};
-use crate::lock;
-use crate::records::handover::ERAS;
-use crate::records::handover::Identity;
+use crate::records::encoding::entry;
+use crate::records::handover::{ERAS, Identity};
 use crate::records::route::Route;
 use crate::records::usage::Resource;
 use crate::timings::timings;
@@ -58,7 +56,7 @@ impl CutOver {
     /// Returns the transactional ids that may have changed since the attempt began.
     pub(super) fn active_ids(&self, route: &Route) -> Vec<String> {
         let mut ids = self.used(Resource::TransactionalId, route.attempt.since);
-        ids.extend(lock(&self.adoption).idle.iter().flat_map(|idle| idle.open.iter().cloned()));
+        ids.extend(self.adoption.lock().idle.iter().flat_map(|idle| idle.open.iter().cloned()));
         Vec::from_iter(ids)
     }
 
@@ -78,11 +76,12 @@ impl CutOver {
         let live = BTreeSet::from_iter(live.map(u64::from));
         let outdated =
             stored.into_iter().filter(|key| step_of(ERAS, key).is_none_or(|era| !live.contains(&era)));
-        let all = next_handover::transactors(leaving, survey, &lock(&self.adoption).adopted);
+        let all = next_handover::transactors(leaving, survey, &self.adoption.lock().adopted);
         let new = all.iter().map(|(name, one)| entry(format!("{prefix}{name}"), one));
         self.target.store.write(&Vec::from_iter(outdated.map(|key| (key, None)).chain(new))).await?;
+        tracing::info!(transactional_ids = all.len(), "the target has the idle transactional ids");
         let open = survey.transactions.iter().filter(|(_, found)| found.is_open());
-        lock(&self.adoption).idle = Some(Idle {
+        self.adoption.lock().idle = Some(Idle {
             prefix,
             producers: survey.transactions.values().map(|found| found.producer.id).collect(),
             open: open.map(|(name, _)| name.clone()).collect(),
@@ -99,7 +98,7 @@ impl CutOver {
         let confirmed = Mutex::new(Instant::now());
         self.own_route().await?;
         let adopted =
-            whenever(|| lock(&confirmed).elapsed() < timings().provisional_lease, PATIENCE, self.adopt(all));
+            whenever(|| confirmed.lock().elapsed() < timings().provisional_lease, PATIENCE, self.adopt(all));
         // Poll the confirmation first. Otherwise the many requests could use up Tokio's budget for the task and starve
         // it.
         tokio::select! {
@@ -116,9 +115,9 @@ impl CutOver {
             sleep(LOOK_INTERVAL).await;
             let begun = Instant::now();
             self.renewed_route().await?;
-            *lock(confirmed) = begun;
+            *confirmed.lock() = begun;
             if look % 20 == 0 {
-                let done = lock(&self.adoption).adopted.len();
+                let done = self.adoption.lock().adopted.len();
                 self.set_waits_for(Some(format!(
                     "the target has taken over {done} of {count} transactional ids"
                 )));
@@ -164,16 +163,16 @@ impl CutOver {
             .with_transactional_id(Some(TransactionalId(name.clone().into())))
             .with_transaction_timeout_ms(timeout_ms);
         // The request fences the previously adopted producer, even if its response is lost.
-        lock(&self.adoption).adopted.remove(&name);
+        self.adoption.lock().adopted.remove(&name);
         let response = self.target.with_address(init_producer(&client, node, &request).await)?;
         self.target.accepted(response.error_code, "transactional id", &name)?;
         let identity = Identity { id: response.producer_id.0, epoch: response.producer_epoch };
-        lock(&self.adoption).adopted.insert(name, (identity, timeout_ms));
+        self.adoption.lock().adopted.insert(name, (identity, timeout_ms));
         Ok(())
     }
 
     fn unadopted(&self, all: &BTreeMap<String, Transaction>) -> Vec<String> {
-        let adoption = lock(&self.adoption);
+        let adoption = self.adoption.lock();
         let due = all.iter().filter(|(name, found)| {
             adoption.adopted.get(*name).is_none_or(|(_, timeout_ms)| *timeout_ms != found.timeout_ms)
         });

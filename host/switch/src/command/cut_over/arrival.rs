@@ -11,12 +11,12 @@ use verbatim_client::BoxFuture;
 use super::{CutOver, PATIENCE, PAUSE, REPORTED_MAX};
 use crate::gateway::era::{Era, Settled};
 use crate::gateway::gate::only_while;
+use crate::listed;
 use crate::records::handover::Group;
 use crate::records::moving_set::MovingSet;
 use crate::records::report::Report;
 use crate::records::route::Arrival;
 use crate::records::usage::Resource;
-use crate::{listed, lock};
 
 /// The time in which the gateways settle all groups.
 const GROUPS_MAX: Duration = Duration::from_secs(330);
@@ -88,7 +88,7 @@ impl CutOver {
     /// Describes the gateways that have taken part in this command's hold, and do not arrive in this era.
     async fn await_gateways(&self, era: u16) -> anyhow::Result<Option<String>> {
         let begun = Instant::now();
-        let own = lock(&self.progress).route.clone();
+        let own = self.progress.lock().route.clone();
         let mut awaited = BTreeSet::from_iter(
             self.reports(&own)?.into_iter().filter(|_| own.attempt.era == era).map(|report| report.address),
         );

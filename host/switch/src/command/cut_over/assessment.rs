@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use verbatim_client::BoxFuture;
 
 use super::CutOver;
-use crate::lock;
+use crate::ignored::Ignored as _;
 use crate::verdicts::{Assessment, Clusters};
 
 impl CutOver {
@@ -13,9 +13,9 @@ impl CutOver {
     pub fn learn_limits(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             // The other steps report an outage.
-            _ = self.home.store.sync().await;
+            self.home.store.sync().await.ignored("the needs of the applications may be outdated");
             let clusters = self.home.compare(&self.source, &self.target).await;
-            *lock(&self.clusters) = clusters;
+            *self.clusters.lock() = clusters;
         })
     }
 
@@ -23,7 +23,7 @@ impl CutOver {
     ///
     /// `chosen` are the configs that the operator has chosen for the copies.
     pub fn assess(&self, chosen: BTreeMap<String, String>) -> Vec<Assessment> {
-        let clusters = Clusters { chosen, ..lock(&self.clusters).clone() };
+        let clusters = Clusters { chosen, ..self.clusters.lock().clone() };
         self.home.assess(&self.moving_set, &clusters)
     }
 }

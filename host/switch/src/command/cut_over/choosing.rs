@@ -12,10 +12,10 @@ use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::CutOver;
 use crate::cluster::link::of_applications;
-use crate::cluster::store::entry;
 use crate::command::movement::{Choice, Movement, Situation};
 use crate::command::waves::Waves;
 use crate::listed;
+use crate::records::encoding::entry;
 use crate::records::handover::ERAS;
 use crate::records::moving_set::MovingSet;
 use crate::records::placement::{Placement, Template};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::CutOver;
 use crate::cluster::link::ClusterLink;
-use crate::cluster::store::entry;
+use crate::records::encoding::entry;
 use crate::records::failures::{Failure, INVOCATION, Invocation};
 use crate::records::route::Stage;
 

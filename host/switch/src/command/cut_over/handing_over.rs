@@ -9,13 +9,13 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Topics;
 
 use super::{CutOver, Scope, findings, next_handover};
-use crate::cluster::store::{Content, Pace, REGISTRATIONS, pieces};
+use crate::cluster::store::{Content, Pace, REGISTRATIONS};
+use crate::cluster::stored::standby::{difference, with_origin};
 use crate::command::survey::Survey;
-use crate::lock;
+use crate::records::encoding::pieces;
 use crate::records::handover::{ERAS, Handover};
 use crate::records::placement::MovedSet;
 use crate::records::route::{Arrival, Route};
-use crate::records::standby::{difference, with_origin};
 use crate::records::usage::USED;
 
 impl CutOver {
@@ -52,9 +52,9 @@ impl CutOver {
         self.adopt(&survey.transactions).await?;
         let era = self.next_era(&route)?;
         let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
-        let transactors = next_handover::transactors(&leaving, &survey, &lock(&self.adoption).adopted);
+        let transactors = next_handover::transactors(&leaving, &survey, &self.adoption.lock().adopted);
         let target_id = target.id().await?;
-        let rest = next_handover::build(&leaving, &survey, target_id, &copies, &lock(&self.progress).ends);
+        let rest = next_handover::build(&leaving, &survey, target_id, &copies, &self.progress.lock().ends);
         let handover = pieces(&prefix, &Handover { transactors, idle: Some(idle), ..rest })?;
         let addresses = self.reports(&route)?.into_iter().flat_map(|report| report.bootstrap).collect();
         let arrival =
@@ -66,7 +66,13 @@ impl CutOver {
             }
         };
         let ((), placed) = tokio::try_join!(target.store.write(&handover), placed)?;
-        let attempt = &mut lock(&self.progress).route.attempt;
+        tracing::info!(
+            era,
+            topics = names.len(),
+            groups = survey.groups.len(),
+            "the target has the handover"
+        );
+        let attempt = &mut self.progress.lock().route.attempt;
         attempt.topics = scope.topics.clone();
         attempt.era = era;
         attempt.arrival = Some(arrival);
@@ -76,7 +82,7 @@ impl CutOver {
 
     /// Removes the producers that were handed over before the hold, and returns the beginning of their keys.
     fn omit_idle(&self, survey: &mut Survey) -> anyhow::Result<String> {
-        let adoption = lock(&self.adoption);
+        let adoption = self.adoption.lock();
         let idle = adoption.idle.as_ref().context("the transactional ids have not been handed over")?;
         let active = BTreeSet::from_iter(survey.transactions.values().map(|found| found.producer.id));
         survey.producers.retain(|(_, one)| active.contains(&one.id) || !idle.producers.contains(&one.id));
@@ -93,7 +99,7 @@ impl CutOver {
         if !self.moving_set.moves_route() {
             return Ok(());
         }
-        let copied = lock(&self.progress).copied;
+        let copied = self.progress.lock().copied;
         self.target.store.sync_in(Pace::Hurried).await?;
         let theirs = shared_records(&self.target.store.content(), if copied == 0 { 0 } else { i64::MAX });
         // Check the route after reading the target: this proves that no gateway served the target during the read.
@@ -103,7 +109,7 @@ impl CutOver {
             (shared_records(&content, copied), content.end())
         };
         self.target.store.write(&with_origin(self.source.id().await?, difference(theirs, ours))).await?;
-        lock(&self.progress).copied = end;
+        self.progress.lock().copied = end;
         Ok(())
     }
 }

@@ -10,8 +10,8 @@ use verbatim_client::cluster::Partition;
 use super::{CutOver, Scope, findings};
 use crate::command::leaving::Leaving;
 use crate::command::survey;
+use crate::named;
 use crate::records::route::{Route, Stage};
-use crate::{lock, named};
 
 const INTERVAL: Duration = Duration::from_millis(15);
 /// The time after which the cause of a request in flight is looked for.
@@ -30,8 +30,8 @@ impl CutOver {
             let route = self.home.route()?;
             let leaving = self.leaving(&route)?;
             let mut since = Instant::now();
-            lock(&self.progress).ends.extend(ends);
-            lock(&self.progress).held = Some(since);
+            self.progress.lock().ends.extend(ends);
+            self.progress.lock().held = Some(since);
             self.advance(if self.active_ids(&route).is_empty() { Stage::Holding } else { Stage::Draining })
                 .await?;
             loop {

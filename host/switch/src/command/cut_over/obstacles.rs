@@ -15,6 +15,8 @@ pub(super) enum Obstacle {
     Silence(String),
     /// It may end by itself.
     Passing(String),
+    /// A step has failed, which may end by itself too.
+    Failed(anyhow::Error),
     /// It needs the operator.
     Lasting(String),
     /// A long transaction, or the checks of a large cluster.
@@ -50,6 +52,10 @@ impl Patience {
         let silence = self.silence.take();
         let (reason, since, limit) = match obstacle {
             Obstacle::Silence(reason) => (reason, *self.silence.insert(silence.unwrap_or(now)), PASSING_MAX),
+            Obstacle::Failed(error) if now > *self.passing.get_or_insert(now) + PASSING_MAX => {
+                return Err(error);
+            }
+            Obstacle::Failed(error) => return Ok(format!("{error:#}")),
             Obstacle::Passing(reason) => (reason, *self.passing.get_or_insert(now), PASSING_MAX),
             Obstacle::Lasting(reason) => (reason, *self.lasting.get_or_insert(now), LASTING_MAX),
             Obstacle::Slow(reason) => {
@@ -88,5 +94,17 @@ mod tests {
             patience.tolerate(Passing(String::new()), now).is_err()
         });
         assert_eq!(first_failure, Some(17));
+    }
+
+    #[test]
+    fn a_failure_that_lasts_keeps_its_type() {
+        let begun = Instant::now();
+        let mut patience = Patience::new(begun);
+        let failed = || Obstacle::Failed(anyhow::Error::new(std::fmt::Error).context("a step"));
+        let reason = patience.tolerate(failed(), begun).ok();
+        assert_eq!(reason, Some(format!("a step: {}", std::fmt::Error)));
+        assert!(patience.tolerate(failed(), begun + PASSING_MAX).is_ok());
+        let ended = patience.tolerate(failed(), begun + 2 * PASSING_MAX);
+        assert!(ended.is_err_and(|error| error.is::<std::fmt::Error>()));
     }
 }

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 
 use super::CutOver;
+use crate::listed;
 use crate::records::accesses::{Observation, Operation};
 use crate::records::report::Report;
 use crate::records::route::Route;
 use crate::records::usage::Resource;
 use crate::verdicts::{Concern, Verdict};
-use crate::{listed, lock};
 
 impl CutOver {
     /// Fails if a cluster allows no switch. Returns a note if it allows none for transactions.
     pub(super) async fn check_versions(&self) -> anyhow::Result<Option<String>> {
         let found: [_; 2] = tokio::try_join!(self.source.shortcoming(), self.target.shortcoming())?.into();
         let worst = found.into_iter().flatten().max_by_key(|one| one.prevents_switch);
-        lock(&self.adoption).impossible = worst.as_ref().map(|one| one.text.clone());
+        self.adoption.lock().impossible = worst.as_ref().map(|one| one.text.clone());
         let Some(worst) = worst else { return Ok(None) };
         ensure!(!worst.prevents_switch, worst.text);
         Ok(Some(match listed(self.used(Resource::TransactionalId, 0)) {
@@ -30,7 +30,7 @@ impl CutOver {
 
     /// Returns the transactional ids that the switch hands over.
     pub(super) fn moving_ids(&self) -> Vec<String> {
-        if lock(&self.adoption).impossible.is_some() {
+        if self.adoption.lock().impossible.is_some() {
             return Vec::new();
         }
         Vec::from_iter(self.used(Resource::TransactionalId, 0))
@@ -42,7 +42,7 @@ impl CutOver {
         observation: &Observation,
         reports: &[Report],
     ) -> Vec<Concern> {
-        let Some(reason) = lock(&self.adoption).impossible.clone() else { return Vec::new() };
+        let Some(reason) = self.adoption.lock().impossible.clone() else { return Vec::new() };
         let ids = self.used(Resource::TransactionalId, 0);
         let uses = observation
             .accesses
@@ -65,7 +65,7 @@ impl CutOver {
 
     /// Names the producers that have not stopped, although they cannot move.
     pub(super) fn immovable_producers(&self, route: &Route) -> Option<String> {
-        let reason = lock(&self.adoption).impossible.clone()?;
+        let reason = self.adoption.lock().impossible.clone()?;
         Some(format!("{reason}; stop those of {}", listed(self.active_ids(route))?))
     }
 }

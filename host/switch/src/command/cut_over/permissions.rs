@@ -10,10 +10,10 @@ use verbatim_client::cluster::Acl;
 use verbatim_mirror::permissions::{Operation, Prediction, Question, predict};
 
 use super::{CutOver, PAUSE};
-use crate::cluster::permissions::{Need, Permission};
+use crate::ignored::Ignored as _;
 use crate::named;
 use crate::records::moving_set::MovingSet;
-use crate::records::replies::{self, INTERVAL_MIN, Needs, Replies};
+use crate::records::replies::{self, INTERVAL_MIN, Need, Needs, Permission, Replies};
 use crate::records::report::Report;
 use crate::records::route::Stage;
 use crate::verdicts::{Concern, Verdict};
@@ -39,7 +39,7 @@ impl CutOver {
             let mut heard = None;
             let mut outcome = Outcome::default();
             // If the cluster does not answer, its last state counts, and the next step of the command says so.
-            _ = self.home.store.sync().await;
+            self.home.store.sync().await.ignored("the gateways' replies about permissions may be outdated");
             // Later needs do not prolong the wait.
             let needs = self.home.observation().needs();
             loop {
@@ -60,7 +60,11 @@ impl CutOver {
                 }
                 heard = Some(replies);
                 sleep(PAUSE).await;
-                _ = self.home.store.sync().await;
+                self.home
+                    .store
+                    .sync()
+                    .await
+                    .ignored("the gateways' replies about permissions may be outdated");
             }
         })
     }

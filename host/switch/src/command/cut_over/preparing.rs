@@ -10,12 +10,12 @@ use verbatim_client::cluster::ClusterError;
 
 use super::obstacles::{Obstacle, Patience};
 use super::{CutOver, Findings, OVERTAKEN, PAUSE, Scope};
+use crate::cluster::settlement;
 use crate::command::survey;
 use crate::records::report::Report;
 use crate::records::route::{Attempt, Route, Stage};
-use crate::records::settlement;
 use crate::timings::timings;
-use crate::{lock, named};
+use crate::{ignored, named};
 
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// A transaction counts as long if it takes more than this part of a hold.
@@ -39,9 +39,9 @@ impl CutOver {
         Box::pin(async move {
             // The gateways end an attempt that takes no step for minutes, as while the command waits for its copies.
             let route = self.home.read_route().await?;
-            if route.stage == Stage::Serving && route.attempt.id == lock(&self.progress).route.attempt.id {
-                *lock(&self.progress) = Default::default();
-                *lock(&self.adoption) = Default::default();
+            if route.stage == Stage::Serving && route.attempt.id == self.progress.lock().route.attempt.id {
+                *self.progress.lock() = Default::default();
+                *self.adoption.lock() = Default::default();
                 self.prepare_switch(scope).await?;
             }
             self.overcome_obstacles(scope, true).await
@@ -52,16 +52,18 @@ impl CutOver {
         let mut patience = Patience::new(Instant::now());
         loop {
             let route = self.renewed_route().await?;
-            let adopted = lock(&self.adoption).adopted.len();
+            let adopted = self.adoption.lock().adopted.len();
             let found = self.obstacle(&route, scope, needs_gap).await;
-            if !needs_gap && lock(&self.adoption).adopted.len() > adopted {
+            if !needs_gap && self.adoption.lock().adopted.len() > adopted {
                 patience.note_progress(Instant::now());
             }
-            let Some(obstacle) = found.unwrap_or_else(|error| Some(Obstacle::Passing(format!("{error:#}"))))
-            else {
+            let Some(obstacle) = found.unwrap_or_else(|error| Some(Obstacle::Failed(error))) else {
                 break;
             };
-            tracing::debug!(?obstacle, "the preparation waits");
+            match &obstacle {
+                Obstacle::Failed(error) => ignored::log("a step of the preparation is repeated", error),
+                _ => tracing::debug!(?obstacle, "the preparation waits"),
+            }
             let reason = patience.tolerate(obstacle, Instant::now())?;
             // Healthy gateways need a moment to answer, and short transactions to end.
             if self.time_in_step().min(patience.begun.elapsed()) > ANSWER_AGE_MAX / 5 {
@@ -108,7 +110,7 @@ impl CutOver {
                 Stage::Serving | Stage::Preparing => {
                     ensure!(last.placed == self.placed, OVERTAKEN);
                     let since = self.home.store.content().end();
-                    lock(&self.progress).route = Route { attempt: Attempt { since, ..attempt }, ..last };
+                    self.progress.lock().route = Route { attempt: Attempt { since, ..attempt }, ..last };
                     return self.advance(Stage::Preparing).await;
                 }
                 Stage::Left => bail!("another command has moved the clients to {}", last.attempt.address),
@@ -129,7 +131,7 @@ impl CutOver {
         needs_gap: bool,
     ) -> anyhow::Result<Option<Obstacle>> {
         let mut found = self.absent_gateways(route).await?;
-        if found.is_none() && lock(&self.adoption).idle.is_none() {
+        if found.is_none() && self.adoption.lock().idle.is_none() {
             found = self.check_and_hand_over_idle(route, scope).await?;
         }
         if found.is_none() {
@@ -148,11 +150,15 @@ impl CutOver {
         gone.retain(|_, report| report.era < route.era || has_expired && report.step < route.step);
         if !gone.is_empty() {
             // They may have forwarded requests without noting their transactional ids.
-            lock(&self.adoption).idle = None;
+            self.adoption.lock().idle = None;
         }
+        let left_out = named(gone.values().map(|report| &report.address));
         let announced = self.home.announced_gateways();
         let gone = gone.into_keys().chain(announced.iter().filter(|_| has_expired).cloned());
         self.home.store.write(&Vec::from_iter(gone.map(|key| (key, None)))).await?;
+        if let Some(gateways) = left_out {
+            tracing::info!(gateways, "these gateways have no lease, and are left out of the switch");
+        }
         if !announced.is_empty() && !has_expired {
             return Ok(Some(Obstacle::Silence("a gateway has not followed the last switch yet".to_owned())));
         }
@@ -203,7 +209,7 @@ impl CutOver {
         } else if let Some(obstacle) = self.check_producers().await? {
             return Ok(Some(obstacle));
         }
-        lock(&self.progress).route.attempt.hold_ms = found.hold(self.hold).as_millis().try_into()?;
+        self.progress.lock().route.attempt.hold_ms = found.hold(self.hold).as_millis().try_into()?;
         self.copy_records().await?;
         self.hand_over_idle(&leaving, &survey).await.map(|()| None)
     }
@@ -233,7 +239,7 @@ impl CutOver {
         }
         let transactions = self.source.transactions(&self.active_ids(route)).await?;
         let (open, is_new) = {
-            let progress = &mut *lock(&self.progress);
+            let progress = &mut *self.progress.lock();
             let long = Duration::from_millis(progress.route.attempt.hold_ms) / HOLD_PARTS;
             let open = progress.gap.obstacles(&transactions, Instant::now(), long);
             let before = std::mem::replace(&mut progress.route.attempt.awaited, progress.gap.awaited.clone());

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 
 use super::CutOver;
+use crate::cluster::stored::renewals::{ABANDONED_AFTER, marks, without_marks};
 use crate::listed;
-use crate::records::renewals::{ABANDONED_AFTER, marks, without_marks};
 use crate::records::report::Report;
 use crate::timings::timings;
 

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use super::CutOver;
 use crate::cluster::store::Pace;
-use crate::lock;
 use crate::records::route::{Route, Stage};
 
 const ENDED: &str = "the gateways or another command have ended this attempt";
@@ -15,13 +14,13 @@ const ENDED: &str = "the gateways or another command have ended this attempt";
 impl CutOver {
     pub(super) async fn advance(&self, stage: Stage) -> anyhow::Result<()> {
         let next = {
-            let progress = &mut *lock(&self.progress);
+            let progress = &mut *self.progress.lock();
             progress.route = progress.route.then(stage);
             progress.advanced = None;
             progress.route.clone()
         };
         ensure!(self.home.propose(&next).await?, ENDED);
-        lock(&self.progress).advanced = Some(Instant::now());
+        self.progress.lock().advanced = Some(Instant::now());
         Ok(())
     }
 
@@ -29,13 +28,13 @@ impl CutOver {
     pub(super) async fn own_route(&self) -> anyhow::Result<Route> {
         self.home.store.sync_in(Pace::Hurried).await?;
         let mut route = self.home.route()?;
-        let own = lock(&self.progress).route.clone();
+        let own = self.progress.lock().route.clone();
         // A preparation goes on after the write of a step has failed or was dropped.
         if route.stage == Stage::Preparing && is_same_step(&route.then(Stage::Preparing), &own) {
             self.home.propose(&own).await?;
             route = self.home.route()?;
         }
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         let why = progress.waits_for.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         ensure!(is_same_step(&route, &own), "{ENDED}{why}");
         progress.advanced.get_or_insert_with(Instant::now);
@@ -43,7 +42,7 @@ impl CutOver {
     }
 
     pub(super) fn time_in_step(&self) -> Duration {
-        lock(&self.progress).advanced.map_or(Duration::ZERO, |at| at.elapsed())
+        self.progress.lock().advanced.map_or(Duration::ZERO, |at| at.elapsed())
     }
 }
 

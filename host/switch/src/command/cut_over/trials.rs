@@ -23,11 +23,12 @@ use crate::cluster::link::{ClusterLink, of_applications};
 use crate::command::leaving::Leaving;
 use crate::command::survey::Survey;
 use crate::gateway::producer_ids::{ASSIGNED_MAX, at_cluster};
+use crate::ignored::Ignored as _;
 use crate::records::accesses::Observation;
 use crate::records::report::Report;
 use crate::records::usage::Resource;
 use crate::verdicts::Verdict;
-use crate::{listed, lock, named};
+use crate::{listed, named};
 
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The time in which a healthy cluster answers despite an election.
@@ -62,14 +63,19 @@ impl CutOver {
             let effect = "can wait for ever if it repeats a batch after the switch, or changes its gateway";
             idempotent.warn(found, Verdict::Unknown, &lack, effect, RESTART);
         }
-        lock(&self.progress).idempotent = idempotent;
+        self.progress.lock().idempotent = idempotent;
         found.concerns.extend(self.concerns_of_transactions(&observation, reports));
         found.concerns.extend(self.concerns_of_monitors(&observation)?);
         let hold = found.hold(self.hold);
         self.throttled().add_to(found, hold);
         // Asking for a coordinator would create this topic. The preparation reports any error.
         if self.target.has_topic(TRANSACTIONS_TOPIC).await {
-            found.waits.extend(self.occupied_transactional_ids().await.unwrap_or_default());
+            found.waits.extend(
+                self.occupied_transactional_ids()
+                    .await
+                    .ignored("it is not known yet whether the transactional ids are free at the target")
+                    .unwrap_or_default(),
+            );
         }
         if self.movement.is_some() {
             found.waits.extend(self.occupied_groups().await?);
@@ -94,7 +100,7 @@ impl CutOver {
     async fn try_continued_producers(&self, tried: &mut Tried) {
         let target = &self.target;
         let found = &mut tried.found;
-        let idempotent = lock(&self.progress).idempotent.clone();
+        let idempotent = self.progress.lock().idempotent.clone();
         let ids = [0, 1].map(|id| at_cluster(id, 1));
         let result = target.copies.try_stranger(ids, target.cluster.replication_factor(GATEWAYS_TOPIC)).await;
         let refuses = |what, code| format!("{} refuses {what} with {}", target.address(), describe(code));

@@ -12,17 +12,18 @@ use verbatim_client::cluster::Topics;
 use super::choosing::Look;
 use super::obstacles::Obstacle;
 use super::{CutOver, Scope};
-use crate::cluster::store::{ANNOUNCED, Entry, OTHER_ERA, REGISTRATIONS, entry};
+use crate::cluster::placeholders::{Listing, described};
+use crate::cluster::store::{ANNOUNCED, Entry, OTHER_ERA, REGISTRATIONS};
 use crate::command::movement::{Movement, Situation};
 use crate::command::remedy::{Remediable, Remedy};
 use crate::command::survey::Survey;
+use crate::listed;
+use crate::records::encoding::entry;
 use crate::records::moving_set::MovingSet;
-use crate::records::placeholders::{Listing, described};
 use crate::records::placement::{Division, MovedSet, Placement, Return};
 use crate::records::report::gateway_of;
 use crate::records::route::{Placed, Route};
 use crate::records::usage::{CLAIMS, Resource};
-use crate::{listed, lock};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time without progress after which a wave moves anyway. No client needs the log of a placeholder.
@@ -140,7 +141,7 @@ impl CutOver {
             topics.retain(|topic| own.contains(&topic.name));
             ends.extend(link.ends(&topics, true).await);
         }
-        lock(&self.progress).ends = ends;
+        self.progress.lock().ends = ends;
         Ok(None)
     }
 

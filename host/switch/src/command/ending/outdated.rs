@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::cluster::placeholders::PLACEHOLDERS;
 use crate::cluster::store::{LAST_REPORTS, STANDBY};
 use crate::records::failures::INVOCATION;
 use crate::records::handover::ERAS;
-use crate::records::placeholders::PLACEHOLDERS;
 use crate::records::placement::Placement;
 use crate::records::route::Route;
 use crate::records::usage::CLAIMS;

@@ -7,7 +7,7 @@ use verbatim_mirror::direct::DirectConfig;
 
 use super::offsets::Offsets;
 use crate::cluster::link::ClusterLink;
-use crate::records::placeholders::PLACEHOLDERS;
+use crate::cluster::placeholders::PLACEHOLDERS;
 
 /// Returns the placeholders that begin at offset 0 again. A placeholder lacks all offsets of its topic, and each takes
 /// a marker while the clients wait. So all placeholders together get the limit of one partition, shortest first.

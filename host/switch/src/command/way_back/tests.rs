@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use super::{Extent, Way};
 use crate::command::movement::Situation;
 use crate::records::accesses::{Access, Observation, Operation};
+use crate::records::moving_set::Location;
 use crate::records::moving_set::MovingSet;
 use crate::records::placement::{Division, MovedSet, Placement, Return};
 use crate::records::route::Arrival;
@@ -55,8 +56,8 @@ fn between_waves() -> Situation {
     }
 }
 
-fn options(situation: &Situation, application: &str, extent: Extent, is_away: bool) -> Option<String> {
-    let Way { is_back, wave } = situation.way_back(application, &[extent], is_away)?;
+fn options(situation: &Situation, application: &str, extent: Extent, location: Location) -> Option<String> {
+    let Way { is_back, wave } = situation.way_back(application, &[extent], location)?;
     Some(format!("{} {}", if is_back { "back" } else { "forward" }, wave.join(" ")))
 }
 
@@ -82,7 +83,7 @@ fn between_waves_only_what_fails_returns() {
         ("mail", group("a,b"), "back 3"),
         ("bank", Extent::Everything, "back 1"),
     ] {
-        assert_eq!(options(&between_waves(), application, extent, true).as_deref(), Some(expected));
+        assert_eq!(options(&between_waves(), application, extent, Location::Away).as_deref(), Some(expected));
     }
 }
 
@@ -95,7 +96,7 @@ fn after_the_last_wave_the_waves_return_by_number() {
         ("lake", Extent::Used, "back 1"),
         ("mail", topic("sent"), "back 4"),
     ] {
-        assert_eq!(options(&situation, application, extent, false).as_deref(), Some(expected));
+        assert_eq!(options(&situation, application, extent, Location::Home).as_deref(), Some(expected));
     }
 }
 
@@ -111,8 +112,8 @@ fn what_fails_after_its_return_moves_again() {
     };
     situation.placement = situation.placement.with_return(wave(4, ["lake", "", "archive", ""]));
     situation.placement.last_return = Some(returned);
-    let moved = |extent| options(&situation, "lake", extent, false);
+    let moved = |extent| options(&situation, "lake", extent, Location::Home);
     assert_eq!(moved(group("archive")).as_deref(), Some("forward application:lake"));
     assert_eq!(moved(Extent::Everything).as_deref(), Some("forward "));
-    assert_eq!(options(&Situation::default(), "lake", group("archive"), false), None);
+    assert_eq!(options(&Situation::default(), "lake", group("archive"), Location::Home), None);
 }

@@ -1,9 +1,10 @@
 //! Tracks the unanswered requests that change the cluster and were forwarded before the present step of the route.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::Subject;
-use crate::lock;
 
 /// A request is in flight while its ticket exists. Its `Subject` cannot serve as the ticket, because that lives on if
 /// the request waits at the gate again.
@@ -21,7 +22,7 @@ pub(super) struct InFlight {
 impl InFlight {
     pub(super) fn add(&self, subject: &Arc<Subject>) -> Ticket {
         let ticket = Arc::new(Change(Arc::clone(subject)));
-        let present = &mut *lock(&self.present);
+        let present = &mut *self.present.lock();
         if present.len() == present.capacity() {
             present.retain(|change| change.strong_count() > 0);
             present.reserve(present.len());
@@ -31,7 +32,7 @@ impl InFlight {
     }
 
     pub(super) fn begin_step(&mut self) {
-        self.earlier.append(&mut lock(&self.present));
+        self.earlier.append(&mut self.present.lock());
         self.earlier.retain(|change| change.strong_count() > 0);
     }
 

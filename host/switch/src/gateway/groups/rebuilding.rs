@@ -1,16 +1,15 @@
 //! Lets one gateway at a time rebuild a classic group.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{MovedGroup, Seat, Settled, State, stand_ins};
 use crate::gateway::gate::only_while;
 use crate::gateway::spares::Spares;
-use crate::lock;
 
 /// The ages at which a claim is renewed, at which its gateway stops, and at which another one takes over.
 const RENEWED: Duration = Duration::from_secs(2);
@@ -49,7 +48,7 @@ impl MovedGroup<'_> {
             return Ok(());
         }
         let settled = tokio::select! {
-            settled = only_while(|| lock(&renewed).elapsed() < VALID, self.keep_trying(seats)) => settled.context(EXPIRED)?,
+            settled = only_while(|| renewed.lock().elapsed() < VALID, self.keep_trying(seats)) => settled.context(EXPIRED)?,
             lost = self.keep_claim(&claim, &renewed) => return lost,
         };
         let settled = State::Settled(settled);
@@ -60,11 +59,11 @@ impl MovedGroup<'_> {
 
     async fn keep_claim(self, claim: &State, renewed: &Mutex<Instant>) -> anyhow::Result<()> {
         loop {
-            let due = *lock(renewed) + RENEWED;
+            let due = *renewed.lock() + RENEWED;
             sleep_until(due).await;
             let begun = Instant::now();
             ensure!(self.propose(self.step_after(claim)?, claim).await?, LOST);
-            *lock(renewed) = begun;
+            *renewed.lock() = begun;
         }
     }
 

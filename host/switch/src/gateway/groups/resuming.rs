@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::Partition;
 
 use super::MovedGroup;
-use crate::cluster::store::entry;
 use crate::gateway::era::Era;
+use crate::records::encoding::entry;
 
 /// The time in which members get their partitions again.
 const RESUMED_WITHIN: Duration = Duration::from_secs(60);

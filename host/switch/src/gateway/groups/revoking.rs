@@ -8,10 +8,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{MovedGroup, Settled, State};
-use crate::cluster::store::entry;
+use crate::ignored::Ignored as _;
+use crate::named;
+use crate::records::encoding::entry;
 use crate::records::handover::Member;
 use crate::records::saved_commits::Commits;
-use crate::{lock, named};
 
 const PRESENT: &str = "present";
 const COMMITTED: &str = "committed";
@@ -54,9 +55,10 @@ impl MovedGroup<'_> {
     pub async fn commits(self, member: &Member) -> Option<Commits> {
         let store = &self.era.link.store;
         let key = self.key(COMMITTED) + &member.id;
-        _ = timeout(SYNC_MAX, store.sync()).await;
+        let read = timeout(SYNC_MAX, store.sync()).await.map_err(Into::into).flatten();
+        read.ignored("a member's commits through other gateways may be unknown");
         let mut all: Commits = store.get(&key).unwrap_or_default();
-        for (topic, offsets) in lock(&self.era.commits).get(&key).into_iter().flatten() {
+        for (topic, offsets) in self.era.commits.lock().get(&key).into_iter().flatten() {
             let known = all.entry(topic.clone()).or_default();
             for (index, offset) in offsets {
                 known.entry(*index).and_modify(|known| *known = *offset.max(known)).or_insert(*offset);
@@ -67,9 +69,14 @@ impl MovedGroup<'_> {
 
     pub async fn store_commits(self, member: &Member, commits: Commits) {
         let stored = entry(self.key(COMMITTED) + &member.id, &commits);
-        lock(&self.era.commits).insert(stored.0.clone(), commits);
+        self.era.commits.lock().insert(stored.0.clone(), commits);
         // An error is harmless: the coordinator has the commits, and the participant reports problems of the topic.
-        _ = self.era.link.store.write_combined(vec![stored]).await;
+        self.era
+            .link
+            .store
+            .write_combined(vec![stored])
+            .await
+            .ignored("the other gateways do not know a member's last commits");
     }
 
     /// Lets the members join if none is left to wait for.

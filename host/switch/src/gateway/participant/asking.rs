@@ -10,9 +10,10 @@ use verbatim_net::client::Security;
 use super::login::{CONCURRENT_MAX, Login, client};
 use crate::applications::{ANONYMOUS, printable};
 use crate::cluster::link::ClusterLink;
-use crate::cluster::permissions::{Need, ask};
+use crate::cluster::permissions::ask;
+use crate::ignored::Ignored as _;
 use crate::records::placement::Placement;
-use crate::records::replies::{Needs, Replies, User};
+use crate::records::replies::{Need, Needs, Replies, User};
 
 /// Limits the size of the names in the replies, which must fit into one record.
 const BYTES_MAX: usize = 200_000;
@@ -109,7 +110,11 @@ async fn compare(
         }
     }
     // The application has used them there, so they count unless the owner denies them now.
-    let mut before = ask_as(owner, &denied).await.unwrap_or_default().into_iter();
+    let mut before = ask_as(owner, &denied)
+        .await
+        .ignored("it is unknown whether a denied permission is still needed")
+        .unwrap_or_default()
+        .into_iter();
     for need in denied {
         let list =
             if before.next() == Some(Some(false)) { &mut replies.needless } else { &mut replies.denied };

@@ -8,10 +8,11 @@ use tokio::time::{sleep, timeout};
 use verbatim_client::BoxFuture;
 
 use super::Participant;
+use crate::cluster::placeholders::described;
+use crate::cluster::stored::renewals::without_marks;
 use crate::gateway::eras::Eras;
-use crate::lock;
-use crate::records::placeholders::described;
-use crate::records::renewals::without_marks;
+use crate::ignored::Ignored as _;
+use crate::records::moving_set::Location;
 use crate::records::route::Stage;
 use crate::records::usage::Resource;
 use crate::timings::timings;
@@ -26,7 +27,7 @@ impl Participant {
             if self.gate.has_lease() && self.gate.stage() < Stage::Draining {
                 self.complete_placeholders(&eras, &[]).await;
                 if let Err(error) = self.complete_renewals(&eras).await {
-                    lock(&self.task_errors).placeholders = Some(format!("{error:#}"));
+                    self.task_errors.lock().placeholders = Some(format!("{error:#}"));
                 }
             }
             _ = timeout(INTERVAL, self.gate.after_change(&eras)).await;
@@ -40,7 +41,7 @@ impl Participant {
                 Ok(failures) => described(&failures),
                 Err(error) => Some(format!("new topics: {error:#}")),
             };
-            lock(&self.task_errors).placeholders = problem;
+            self.task_errors.lock().placeholders = problem;
         })
     }
 
@@ -51,12 +52,12 @@ impl Participant {
         let renewals = home.renewals();
         let abandoned =
             Vec::from_iter(renewals.iter().filter(|one| one.is_abandoned).map(|one| one.topic.as_str()));
-        for (link, is_away) in [(home, false), (away, true)] {
+        for (link, location) in [(home, Location::Home), (away, Location::Away)] {
             let mut topics = abandoned.clone();
             // The commits for a topic that its owner has deleted are not needed.
             topics.retain(|topic| {
-                eras.is_away(eras.of_topic(topic)) != is_away
-                    && self.directory.id_of(topic, !is_away).is_some()
+                eras.location(eras.of_topic(topic)) != location
+                    && self.directory.id_of(topic, location.other()).is_some()
             });
             if !topics.is_empty() {
                 link.with_address(link.copies.restore_commits(&topics).await).with_context(|| {
@@ -72,7 +73,9 @@ impl Participant {
             sleep(timings().saving_interval).await;
             if self.gate.has_lease() && self.gate.stage() < Stage::Draining {
                 // The status page reports a cluster that does not answer.
-                _ = self.save_commits(&self.gate.eras()).await;
+                self.save_commits(&self.gate.eras())
+                    .await
+                    .ignored("the commits for a fail-over are not saved");
             }
         }
     }
@@ -85,7 +88,7 @@ impl Participant {
             }
             return Ok(());
         };
-        home.save_commits(away, &eras.used(Resource::Group, true)).await?;
-        away.save_commits(home, &eras.used(Resource::Group, false)).await
+        home.save_commits(away, &eras.used(Resource::Group, Location::Away)).await?;
+        away.save_commits(home, &eras.used(Resource::Group, Location::Home)).await
     }
 }

@@ -24,7 +24,7 @@ use crate::records::replies::{self, Replies};
 use crate::records::report::Checked;
 use crate::records::route::{Route, Stage};
 use crate::records::usage::Resource;
-use crate::{listed, lock, named};
+use crate::{listed, named};
 
 /// The interval between two checks while there is a problem.
 const SOON: Duration = Duration::from_secs(3);
@@ -48,7 +48,7 @@ struct Found {
 impl Participant {
     pub(super) async fn keep_checking(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
         let Some(there) = there else {
-            *lock(&self.checked) =
+            *self.checked.lock() =
                 Some(Checked { problems: vec![self.without_target(here)], ..Checked::default() });
             return std::future::pending().await;
         };
@@ -58,7 +58,7 @@ impl Participant {
         loop {
             sleep(4 * SWITCH_INTERVAL).await;
             let route = here.route().unwrap_or_default();
-            let presence = lock(&self.presence).clone();
+            let presence = self.presence.lock().clone();
             let attempt = (route.stage == Stage::Preparing).then(|| route.attempt.id.clone());
             let logins = Vec::from_iter(
                 presence.logins.iter().map(|login| (login.principal.clone(), login.there.is_ok())),
@@ -90,7 +90,7 @@ impl Participant {
             last = subject;
             due = Instant::now() + interval;
             let target = there.id.get().cloned();
-            *lock(&self.checked) =
+            *self.checked.lock() =
                 Some(Checked { target, attempt, problems, replies: Some(replies), ..Checked::default() });
         }
     }

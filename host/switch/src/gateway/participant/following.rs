@@ -16,7 +16,7 @@ use crate::cluster::link::ClusterLink;
 use crate::cluster::store::Pace;
 use crate::gateway::eras::Links;
 use crate::gateway::gate::Renewal;
-use crate::lock;
+use crate::ignored::Ignored as _;
 use crate::records::report::{LEVEL, Report};
 use crate::records::route::{Route, Stage};
 
@@ -48,7 +48,7 @@ impl Following<'_, '_> {
         loop {
             let failure = self.follow(read_since.take()).await.err().map(|error| format!("{error:#}"));
             let has_failed = failure.is_some();
-            lock(&self.own.task_errors).failure = failure;
+            self.own.task_errors.lock().failure = failure;
             if has_failed {
                 sleep(USUAL_INTERVAL).await;
                 continue;
@@ -120,7 +120,7 @@ impl Following<'_, '_> {
         };
         if let Some(renewal) = renewal {
             self.own.gate.renew(renewal);
-            lock(&self.own.holds).follow(&route, true);
+            self.own.holds.lock().follow(&route, true);
             if !self.own.has_served.swap(true, Relaxed) && !self.here.copied_clusters()?.is_empty() {
                 tracing::warn!(
                     cluster = self.here.address(),
@@ -157,7 +157,7 @@ impl Following<'_, '_> {
         }
         self.own.usage.renew_below(if route.stage == Stage::Serving { 0 } else { route.attempt.since });
         gate.follow(route);
-        lock(&self.own.holds).follow(route, gate.has_lease());
+        self.own.holds.lock().follow(route, gate.has_lease());
         Ok(())
     }
 
@@ -169,7 +169,11 @@ impl Following<'_, '_> {
                 // In a normal switch, this future is dropped during the sleep, when the gateway finds the other
                 // cluster's route.
                 sleep(ARRIVAL_MAX).await;
-                let lost = there.check_arrival(route).await.ok().flatten();
+                let lost = there
+                    .check_arrival(route)
+                    .await
+                    .ignored("it is unknown whether the other cluster has the route")
+                    .flatten();
                 lost.unwrap_or_else(|| "check that the gateway can reach it".to_owned())
             }
         };
@@ -178,14 +182,14 @@ impl Following<'_, '_> {
 
     fn report(&self, route: &Route) -> Report {
         let own = self.own;
-        let presence = lock(&self.own.presence);
+        let presence = self.own.presence.lock();
         Report {
             address: own.address.clone(),
             bootstrap: self.here.cluster.config().bootstrap.clone(),
             era: route.era,
             step: route.step,
             is_drained: own.gate.is_drained(),
-            checked: lock(&own.checked).clone(),
+            checked: own.checked.lock().clone(),
             clients: presence.clients.iter().take(CLIENTS_MAX).cloned().collect(),
             omitted_clients: presence.clients.len().saturating_sub(CLIENTS_MAX),
             fragile_applications: presence.fragile_applications.iter().take(CLIENTS_MAX).cloned().collect(),

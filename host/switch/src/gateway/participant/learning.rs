@@ -11,6 +11,7 @@ use verbatim_client::cluster::Topics;
 
 use super::{Participant, WATCH_INTERVAL};
 use crate::gateway::eras::Eras;
+use crate::ignored::Ignored as _;
 use crate::records::route::Stage;
 use crate::records::usage::Resource;
 
@@ -30,7 +31,12 @@ impl Participant {
             let Ok(peers) = era.link.latest_gateways(era.number) else { continue };
             let peers = BTreeSet::from_iter(peers.into_keys());
             let is_due = known.as_ref().map_or(!era.is_witnessed, |known| !known.is_subset(&peers));
-            if is_due && learn_ends(&eras).await.is_err() {
+            if is_due
+                && learn_ends(&eras)
+                    .await
+                    .ignored("the end offsets for a fail-over are not known yet")
+                    .is_none()
+            {
                 sleep(RETRY).await;
             } else {
                 known = Some(peers);

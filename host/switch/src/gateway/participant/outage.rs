@@ -13,11 +13,13 @@ use uuid::Uuid;
 use super::arrival::have_arrived;
 use super::{Participant, WATCH_INTERVAL};
 use crate::cluster::link::ClusterLink;
-use crate::cluster::store::pieces;
+use crate::cluster::stored::last_reports;
 use crate::gateway::era::Era;
 use crate::gateway::eras::Eras;
-use crate::records::last_report::TopicEnds;
-use crate::records::last_report::{self, LastReport};
+use crate::ignored::Ignored as _;
+use crate::records::encoding::pieces;
+use crate::records::last_report::{LastReport, TopicEnds};
+use crate::records::moving_set::Location;
 use crate::records::placement::Placement;
 use crate::records::route::{Attempt, Route, Stage};
 use crate::records::usage::Resource;
@@ -25,10 +27,13 @@ use crate::timings::timings;
 
 /// The longest duration of a read. A read that ends this long after a report has begun after it.
 const READ_MAX: Duration = Duration::from_secs(6);
+const OUTDATED_REMAIN: &str = "the reports of an outage that has ended are not deleted yet";
+const UNSTORED: &str = "the offsets that clients know are not stored at the other cluster yet";
 
 impl Participant {
     pub(super) async fn keep_guarding(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
-        let (Some(there), mut stored) = (there, None) else { return std::future::pending().await };
+        let Some(there) = there else { return std::future::pending().await };
+        let mut stored = None;
         loop {
             sleep(WATCH_INTERVAL).await;
             let Some(read_ago) = here.read_ago() else { continue };
@@ -39,16 +44,16 @@ impl Participant {
             };
             if due.is_none() && self.gate.has_lease() {
                 stored = None;
-                _ = remove_outdated(here, there, read_ago).await;
+                remove_outdated(here, there, read_ago).await.ignored(OUTDATED_REMAIN);
                 if let Some(read_ago) = there.read_ago().filter(|_| self.gate.eras().away.is_some()) {
-                    _ = remove_outdated(there, here, read_ago).await;
+                    remove_outdated(there, here, read_ago).await.ignored(OUTDATED_REMAIN);
                 }
-                _ = close_former(here, there).await;
+                close_former(here, there).await.ignored("a cluster that was given up does not know that yet");
             } else if let Some((link, report)) = due {
                 // A gateway that reached the cluster for longer may have deleted it.
                 let is_stored =
                     stored.as_ref() == Some(&report) && !link.store.removal(&own_prefix(&report)).is_empty();
-                if !is_stored && store(link, &report, stored.is_none()).await.is_ok() {
+                if !is_stored && store(link, &report, stored.is_none()).await.ignored(UNSTORED).is_some() {
                     stored = Some(report);
                 }
             }
@@ -94,8 +99,8 @@ impl Participant {
             era: eras.latest(),
             peers: eras.rest.link.latest_gateways(eras.rest.number).ok()?,
             topics: known_ends(&eras, eras.any_away()?),
-            used_topics: eras.used(Resource::Topic, true),
-            groups: eras.used(Resource::Group, true),
+            used_topics: eras.used(Resource::Topic, Location::Away),
+            groups: eras.used(Resource::Group, Location::Away),
             ..LastReport::default()
         })
     }
@@ -126,8 +131,8 @@ impl Participant {
             era: eras.latest(),
             peers: era.link.latest_gateways(era.number)?,
             topics: known_ends(&eras, era).into_iter().chain(surviving_ids(&eras)).collect(),
-            used_topics: eras.used(Resource::Topic, false),
-            groups: eras.used(Resource::Group, false),
+            used_topics: eras.used(Resource::Topic, Location::Home),
+            groups: eras.used(Resource::Group, Location::Home),
             surviving_waves: surviving_waves(&eras),
         })
     }
@@ -166,7 +171,7 @@ fn surviving_waves(eras: &Eras) -> Option<Placement> {
 }
 
 fn own_prefix(report: &LastReport) -> String {
-    format!("{}{}/", last_report::prefix(&report.cluster), report.gateway)
+    format!("{}{}/", last_reports::prefix(&report.cluster), report.gateway)
 }
 
 async fn store(link: &ClusterLink, report: &LastReport, is_first: bool) -> anyhow::Result<()> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Participant;
-use crate::lock;
 use crate::records::moving_set::{MovingSet, Share};
 use crate::records::route::Stage;
 use crate::verdicts::{Assessment, Clusters};
@@ -28,17 +27,17 @@ impl Participant {
         let is_valid = |last: &Outlook| last.era == era.number && last.read.elapsed() < INTERVAL;
         let other = if self.is_second(&era) { Some(&self.first) } else { self.second.as_ref() };
         let is_due =
-            self.gate.stage() == Stage::Serving && !lock(&self.outlook).as_ref().is_some_and(is_valid);
+            self.gate.stage() == Stage::Serving && !self.outlook.lock().as_ref().is_some_and(is_valid);
         let Some(other) = other.filter(|_| is_due) else { return };
         let clusters = era.link.compare(&era.link, other).await;
-        *lock(&self.outlook) = Some(Outlook { era: era.number, read: Instant::now(), clusters });
+        *self.outlook.lock() = Some(Outlook { era: era.number, read: Instant::now(), clusters });
     }
 
     /// Assesses the applications that no wave has moved, unless the other cluster has not answered lately.
     pub fn outlook(&self) -> Option<Vec<Assessment>> {
         let era = self.gate.era();
         let is_usable = |last: &&Outlook| last.era == era.number && last.read.elapsed() < 4 * INTERVAL;
-        let clusters = lock(&self.outlook).as_ref().filter(is_usable)?.clusters.clone();
+        let clusters = self.outlook.lock().as_ref().filter(is_usable)?.clusters.clone();
         let placement = era.link.placement(&era.link.route().ok()?).ok()?;
         let applications =
             BTreeSet::from_iter(placement.away().iter().flat_map(|moved| moved.applications.clone()));

@@ -6,7 +6,6 @@ use verbatim_protocol::clock::now_ms;
 use super::Participant;
 use crate::cluster::link::ClusterLink;
 use crate::gateway::era::Era;
-use crate::lock;
 use crate::records::failures::FailureReport;
 use crate::records::report::gateway_of;
 use crate::records::usage::{Resource, Use};
@@ -33,7 +32,7 @@ impl Refusal<'_> {
 
 impl Participant {
     pub fn failures(&self) -> FailureReport {
-        lock(&self.failures).clone()
+        self.failures.lock().clone()
     }
 
     pub fn failures_of_peers(&self) -> Vec<FailureReport> {
@@ -45,7 +44,7 @@ impl Participant {
 
     /// Stores a change at once, because the command that has switched the clients ends soon.
     pub fn report_failures(&self, report: &FailureReport) {
-        if std::mem::replace(&mut *lock(&self.failures), report.clone()) != *report {
+        if std::mem::replace(&mut *self.failures.lock(), report.clone()) != *report {
             self.gate.wants_read.notify_one();
         }
     }

@@ -12,8 +12,8 @@ use verbatim_protocol::clock::now_ms;
 
 use super::Participant;
 use crate::cluster::link::ClusterLink;
-use crate::cluster::store::{Entry, REGISTRATIONS, entry};
-use crate::lock;
+use crate::cluster::store::{Entry, REGISTRATIONS};
+use crate::records::encoding::entry;
 use crate::records::report::{REPORTS, Report};
 use crate::timings::timings;
 
@@ -84,7 +84,7 @@ impl Participant {
             if failure.is_none() && !was_stored {
                 self.gate.wants_read.notify_one();
             }
-            lock(&self.task_errors).unregistered = failure;
+            self.task_errors.lock().unregistered = failure;
         }
         std::future::pending().await
     }

@@ -9,11 +9,12 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::error::describe;
 use verbatim_protocol::names::all_of;
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_switch::Ignored as _;
+use verbatim_switch::Location::{self, Away, Home};
 
 use super::Joining;
-use crate::field;
-use crate::items::{Items, Named};
-use crate::translation::errors;
+use crate::messages::items::{Items, Named};
+use crate::messages::{errors, field};
 
 const TOPICS: Items = Items::Topics;
 const RESOURCE_NOT_FOUND: i16 = 91;
@@ -31,14 +32,14 @@ const PLACEHOLDERS_MAX: Duration = Duration::from_secs(2);
 impl Joining<'_, '_> {
     /// Returns the response of the first cluster, unless only the second one refuses.
     pub(super) async fn change_both(&mut self, request: &Fields) -> Result<Fields, Closed> {
-        let ours = self.ask(false, request.clone()).await?;
+        let ours = self.ask(Home, request.clone()).await?;
         if errors(&ours).all(|code| code != 0 && code != RESOURCE_NOT_FOUND) {
             return Ok(ours);
         }
-        let theirs = self.ask(true, request.clone()).await;
+        let theirs = self.ask(Away, request.clone()).await;
         let Some(why) = failure(&theirs, &ours) else { return Ok(ours) };
-        let from = self.era(false).link.address();
-        let to = self.era(true).link.address();
+        let from = self.era(Home).link.address();
+        let to = self.era(Away).link.address();
         let problem = format!("a change of ACLs, quotas or users has reached {from}, but not {to}: {why}");
         self.shared.problems.set("partial change", Some(problem), "Remove the cause, and repeat the change.");
         theirs
@@ -54,8 +55,8 @@ impl Joining<'_, '_> {
             .zip(errors(&response))
             .any(|result| result == (Named::Cluster, 0));
         if has_changed_defaults && request.number(field::VALIDATE_ONLY) == Some(0) {
-            let from = self.era(false).link.address();
-            let to = self.era(true).link.address();
+            let from = self.era(Home).link.address();
+            let to = self.era(Away).link.address();
             let problem = format!("a change of the whole cluster's configs has reached {from}, but not {to}");
             let remedy =
                 "Repeat it directly at that cluster. Also change the moved topics that have their own value.";
@@ -67,10 +68,10 @@ impl Joining<'_, '_> {
 
     pub(super) async fn create(&mut self, request: &Fields) -> Result<Fields, Closed> {
         let response = self.by_owner(TOPICS, request).await?;
-        if errors(&response).any(|code| code == 0) && !self.shared.switch.directory.is_silent(true) {
-            let completed = self.shared.switch.complete_placeholders(self.eras, &[]);
-            _ = timeout(PLACEHOLDERS_MAX, self.shared.unless_overdue(self.eras, self.era(true), completed))
-                .await;
+        if errors(&response).any(|code| code == 0) && !self.shared.clusters.switch.directory.is_silent(Away) {
+            let completed = self.shared.clusters.switch.complete_placeholders(self.eras, &[]);
+            let completed = self.shared.unless_overdue(self.eras, self.era(Away), completed);
+            timeout(PLACEHOLDERS_MAX, completed).await.ignored("a new topic has no placeholder yet");
         }
         Ok(response)
     }
@@ -85,9 +86,9 @@ impl Joining<'_, '_> {
             .filter_map(|result| if let (Named::Name(_, name), 0) = result { Some(name) } else { None });
         let (moved, others): (Vec<_>, Vec<_>) =
             deleted.partition(|name| self.eras.is_away(self.eras.of_topic(name)));
-        self.delete_placeholders(false, request, moved.into_iter().map(str::to_owned).collect()).await;
+        self.delete_placeholders(Home, request, moved.into_iter().map(str::to_owned).collect()).await;
         let own = others.into_iter().filter_map(|name| copies.get(name).cloned()).collect();
-        self.delete_placeholders(true, request, own).await;
+        self.delete_placeholders(Away, request, own).await;
         Ok(response)
     }
 
@@ -96,8 +97,8 @@ impl Joining<'_, '_> {
     async fn copies_among(&mut self, request: &Fields) -> Result<BTreeSet<String>, Closed> {
         let names = Vec::from_iter(TOPICS.of(request).into_iter().filter_map(|item| self.topic_name(item)));
         let names = Vec::from_iter(names.iter().map(String::as_str));
-        let away = &self.era(true).link;
-        let found = match self.shared.switch.directory.refresh(self.eras).await {
+        let away = &self.era(Away).link;
+        let found = match self.shared.clusters.switch.directory.refresh(self.eras).await {
             Ok(()) => away.copies_among(&self.eras.rest.link, &names).await,
             Err(error) => Err(error),
         };
@@ -107,29 +108,29 @@ impl Joining<'_, '_> {
         found.map_err(Closed::because)
     }
 
-    async fn delete_placeholders(&mut self, is_away: bool, request: &Fields, topics: BTreeSet<String>) {
+    async fn delete_placeholders(&mut self, location: Location, request: &Fields, topics: BTreeSet<String>) {
         if topics.is_empty() {
             return;
         }
         let own =
             TOPICS.filtered(request, |item| self.topic_name(item).is_some_and(|name| topics.contains(&name)));
-        if let Some(why) = failure(&self.ask(is_away, own).await, request) {
-            self.report_remaining(is_away, &all_of(topics), &why);
+        if let Some(why) = failure(&self.ask(location, own).await, request) {
+            self.report_remaining(location, &all_of(topics), &why);
         }
     }
 
     fn topic_name(&self, item: Named<'_>) -> Option<String> {
         match item {
-            Named::TopicId(id) => self.shared.switch.directory.name_of(self.eras, id),
+            Named::TopicId(id) => self.shared.clusters.switch.directory.name_of(self.eras, id),
             Named::Name(_, name) => Some(name.to_owned()),
             Named::Broker(_) | Named::Cluster => None,
         }
     }
 
-    fn report_remaining(&self, is_away: bool, topics: &str, why: &str) {
+    fn report_remaining(&self, location: Location, topics: &str, why: &str) {
         let problem = format!(
             "it was deleted, but {} may still have its placeholder, with commits: {why}",
-            self.era(is_away).link.address()
+            self.era(location).link.address()
         );
         self.shared.problems.set(
             &format!("topic {topics}"),

@@ -8,10 +8,11 @@ use verbatim_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
 };
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_switch::Location::Away;
 
 use super::Joining;
-use crate::api;
 use crate::connection::editing::{decoded, encoded};
+use crate::messages::api;
 use crate::translation::aliases;
 
 impl Joining<'_, '_> {
@@ -29,15 +30,16 @@ impl Joining<'_, '_> {
             let response = DescribeClusterResponse::default().with_brokers(brokers);
             encoded::<DescribeClusterRequest>(self.sent, &response)?
         };
-        let role = self.shared.side(self.era(true)).role;
-        let frame = aliases::for_client(self.shared, self.sent, role, frame).map_err(Closed::because)?;
+        let role = self.shared.clusters.side(self.era(Away)).role;
+        let frame = aliases::for_client(&self.shared.clusters, &self.shared.brokers, self.sent, role, frame)
+            .map_err(Closed::because)?;
         self.shapes.response(self.sent.version, frame).map_err(Closed::because)
     }
 
     /// Returns the topics whose placeholders are in this response of the other cluster, so that the client's permissions
     /// still apply.
     pub(super) fn last_known_topics(&self, home: &Fields) -> Result<Vec<MetadataResponseTopic>, Closed> {
-        let known = self.shared.side(self.era(true)).probe.topics();
+        let known = self.shared.probe(self.era(Away)).topics();
         let listed = decoded::<MetadataRequest>(self.sent, home.clone().into_frame())?.topics;
         let each = listed.into_iter().filter_map(|placeholder| {
             let name = placeholder.name.filter(|name| self.eras.is_away(self.eras.of_topic(name)))?;

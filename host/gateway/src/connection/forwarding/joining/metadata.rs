@@ -8,13 +8,15 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_response::MetadataResponseBroker;
 use verbatim_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use verbatim_protocol::shape::fields::Fields;
+use verbatim_switch::Ignored as _;
+use verbatim_switch::Location::{Away, Home};
 
 use super::{Joining, in_order};
 use crate::connection::editing::decoded;
 use crate::connection::forwarding::upstream;
-use crate::items::{Items, Named};
-use crate::translation::{self, topic_ids};
-use crate::{api, field};
+use crate::messages::items::{Items, Named};
+use crate::messages::{self, api, field};
+use crate::translation::topic_ids;
 
 const TOPICS: Items = Items::Topics;
 const CLAIMS_MAX: Duration = Duration::from_secs(1);
@@ -23,18 +25,18 @@ const OF_BROKERS: i8 = 1;
 
 impl Joining<'_, '_> {
     pub(super) async fn metadata(&mut self, request: &Fields) -> Result<Fields, Closed> {
-        let known = self.shared.side(self.era(true)).probe.brokers();
+        let known = self.shared.probe(self.era(Away)).brokers();
         let (home, away) = match known.filter(|_| !self.needs_away(request)) {
             Some(brokers) => {
-                let home = self.ask(false, request.clone()).await?;
+                let home = self.ask(Home, request.clone()).await?;
                 let away = self.describe_unneeded(request, &home, brokers).await?;
                 (home, away)
             }
             None => {
-                let is_away = self.has_chosen_away();
-                let near = self.ask(is_away, self.part(TOPICS, request, is_away)).await?;
-                let far = self.describe_other(self.part(TOPICS, request, !is_away)).await?;
-                if is_away { (far, near) } else { (near, far) }
+                let chosen = self.chosen();
+                let near = self.ask(chosen, self.part(TOPICS, request, chosen)).await?;
+                let far = self.describe_other(self.part(TOPICS, request, chosen.other())).await?;
+                if chosen == Away { (far, near) } else { (near, far) }
             }
         };
         let joined = self.by_topic(&home, &away).await.joined(&[field::BROKERS], &away);
@@ -43,7 +45,7 @@ impl Joining<'_, '_> {
 
     /// Returns true if a request names a topic of the cluster without the route, or asks for more than its running brokers.
     fn needs_away(&self, request: &Fields) -> bool {
-        TOPICS.of(request).into_iter().any(|item| self.shared.is_away(self.eras, item))
+        TOPICS.of(request).into_iter().any(|item| self.shared.owner(self.eras, item) == Away)
             || request.number(field::INCLUDE_FENCED_BROKERS).is_some_and(|flag: i8| flag != 0)
             || request.number(field::ENDPOINT_TYPE).is_some_and(|kind: i8| kind != OF_BROKERS)
     }
@@ -59,13 +61,13 @@ impl Joining<'_, '_> {
         let eras = self.eras;
         let is_for_all = self.sent.api.key == api::METADATA
             && request.items(TOPICS.array()).is_none_or(|topics| topics.is_empty() && self.sent.version == 0);
-        if shared.switch.directory.is_silent(true) || eras.failure.is_some() {
+        if shared.clusters.switch.directory.is_silent(Away) || eras.failure.is_some() {
             return Ok(self.offline(home));
         } else if !is_for_all {
             return self.last_known(brokers, Vec::new());
         }
-        match shared.unless_overdue(eras, self.era(true), self.ask(true, request.clone())).await {
-            Some(Err(_)) if !self.has_chosen_away() => Ok(self.offline(home)),
+        match shared.unless_overdue(eras, self.era(Away), self.ask(Away, request.clone())).await {
+            Some(Err(_)) if self.chosen() == Home => Ok(self.offline(home)),
             Some(result) => result,
             None => {
                 self.forwarder.session.abandon(eras).await.map_err(upstream)?;
@@ -77,12 +79,12 @@ impl Joining<'_, '_> {
     /// Sends the whole request to both clusters, because its cursor must name one of its topics.
     pub(super) async fn page_of_partitions(&mut self, request: &Fields) -> Result<Fields, Closed> {
         if !TOPICS.of(request).is_empty() && !self.needs_away(request) {
-            return self.ask(false, request.clone()).await;
+            return self.ask(Home, request.clone()).await;
         }
-        let is_away = self.has_chosen_away();
-        let near = self.ask(is_away, request.clone()).await?;
+        let chosen = self.chosen();
+        let near = self.ask(chosen, request.clone()).await?;
         let far = self.describe_other(request.clone()).await?;
-        let (home, away) = if is_away { (far, near) } else { (near, far) };
+        let (home, away) = if chosen == Away { (far, near) } else { (near, far) };
         let mut joined = self.by_topic(&home, &away).await;
         let [page, other] = [joined.clone(), away]
             .map(|one| decoded::<DescribeTopicPartitionsRequest>(self.sent, one.into_frame()));
@@ -96,34 +98,36 @@ impl Joining<'_, '_> {
         if self.sent.names().next().is_none()
             && TOPICS.of(home).into_iter().chain(TOPICS.of(away)).any(is_new)
         {
-            // If this fails, a new topic only appears in a later response.
-            _ = timeout(CLAIMS_MAX, self.eras.rest.link.read_claims()).await;
+            let read =
+                timeout(CLAIMS_MAX, self.eras.rest.link.read_claims()).await.map_err(Into::into).flatten();
+            read.ignored("the owner of a new topic is unknown, so it only appears in a later response");
         }
-        self.part(TOPICS, home, false).joined(TOPICS.array(), &self.part(TOPICS, away, true))
+        self.part(TOPICS, home, Home).joined(TOPICS.array(), &self.part(TOPICS, away, Away))
     }
 
     /// Asks the cluster that the client has not chosen. If the waves' cluster is silent, describes their placeholders
     /// instead, so that the client's permissions still apply.
     async fn describe_other(&mut self, mut request: Fields) -> Result<Fields, Closed> {
-        let is_away = !self.has_chosen_away();
-        if !self.shared.switch.directory.is_silent(is_away)
+        let other = self.chosen().other();
+        if !self.shared.clusters.switch.directory.is_silent(other)
             && self.eras.failure.is_none()
-            && let Ok(response) = self.ask(is_away, request.clone()).await
+            && let Ok(response) = self.ask(other, request.clone()).await
         {
             return Ok(response);
-        } else if !is_away {
+        } else if other == Home {
             return Err(Closed::because("the cluster with the route does not answer"));
         }
         request.set(field::ALLOW_AUTO_TOPIC_CREATION, 0);
-        let placeholders = self.ask(false, request).await?;
+        let placeholders = self.ask(Home, request).await?;
         Ok(self.offline(&placeholders))
     }
 
     /// Turns a response about placeholders into one about their topics in a cluster without brokers.
     fn offline(&self, placeholders: &Fields) -> Fields {
         let mut response = placeholders.with_items(&[field::BROKERS], []);
-        response
-            .change_uuids(field::TOPIC_ID, |id| topic_ids::at_owner(self.shared, self.eras, id).unwrap_or(0));
+        response.change_uuids(field::TOPIC_ID, |id| {
+            topic_ids::at_owner(&self.shared.clusters.switch.directory, self.eras, id).unwrap_or(0)
+        });
         remove_leaders(&mut response);
         response
     }
@@ -137,7 +141,7 @@ fn remove_leaders(response: &mut Fields) {
             _ => codes.push(one.number()),
         }
     }
-    translation::replace_numbers(response, &[field::ERROR_CODE], codes);
+    messages::replace_numbers(response, &[field::ERROR_CODE], codes);
     response.change_numbers(&[field::LEADER_ID, field::LEADER_EPOCH], |_| -1);
 }
 

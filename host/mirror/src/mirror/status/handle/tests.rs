@@ -138,11 +138,11 @@ fn how_long_a_copy_is_behind_counts_from_the_oldest_end_that_it_has_not_reached(
         handle.source(at(end));
     }
     let seen =
-        |handle: &StatusHandle| lock(&handle.inner).ahead.iter().map(|(end, _)| *end).collect::<Vec<_>>();
+        |handle: &StatusHandle| handle.inner.lock().ahead.iter().map(|(end, _)| *end).collect::<Vec<_>>();
     assert_eq!((seen(&handle).len(), seen(&handle).last()), (AHEAD_MAX, Some(&999)));
-    let oldest = lock(&handle.inner).ahead.front().unwrap().1;
+    let oldest = handle.inner.lock().ahead.front().unwrap().1;
     handle.acknowledged(0, Amount::default());
-    assert_eq!(lock(&handle.inner).ahead.front().unwrap().1, oldest);
+    assert_eq!(handle.inner.lock().ahead.front().unwrap().1, oldest);
     handle.acknowledged(10, Amount::default());
     assert_eq!(seen(&handle).first(), Some(&11));
     handle.acknowledged(999, Amount::default());

@@ -1,9 +1,10 @@
 //! Decides whether a leader may get chains for a copy, and lowers the copy's `min.insync.replicas` for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -16,7 +17,6 @@ use crate::direct::configuring::Configuring;
 use crate::direct::held::{self, ConfiguredCopy};
 use crate::direct::records::{Claim, Lowering, Origin, Stage};
 use crate::direct::{STATE_TOPIC, WRITE_LEASE, chains, lowering};
-use crate::lock;
 use crate::mirror::topic::Topic;
 use crate::mutant::Mutant;
 use crate::requests::Denied;
@@ -103,13 +103,13 @@ impl DirectTarget {
             return true;
         }
         let _turn = topic.changing.lock().await;
-        let due = lock(&self.chaining.due).get(&copy.copy_id).copied();
+        let due = self.chaining.due.lock().get(&copy.copy_id).copied();
         if due.is_none_or(|due| due <= Instant::now()) {
             let pause = self.lower(copy, due.is_some()).await.unwrap_or_else(|denied| {
                 tracing::info!(topic = copy.topic, %denied, "min.insync.replicas is not lowered, so transactions are slow");
                 if matches!(denied, Denied::Passing(_)) { WRITE_LEASE } else { RETRY }
             });
-            lock(&self.chaining.due).insert(copy.copy_id, Instant::now() + pause);
+            self.chaining.due.lock().insert(copy.copy_id, Instant::now() + pause);
         }
         false
     }
@@ -164,7 +164,7 @@ impl DirectTarget {
 
 impl Chaining {
     fn answer(&self, copy: Uuid, leader: i32) -> Answer {
-        let mut answers = lock(&self.answers);
+        let mut answers = self.answers.lock();
         let (asked, answer) =
             answers.entry((copy, leader)).or_insert_with(|| (Instant::now(), Answer::default()));
         if answer.initialized() && asked.elapsed() >= VALID {

@@ -1,7 +1,7 @@
 //! Creates the topics of direct copies. They get their final configs at once, because some targets never change any.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
@@ -11,6 +11,7 @@ use verbatim_protocol::topic_properties::PREFIX;
 
 use super::DirectTarget;
 use crate::combiner::CALLERS_MAX;
+use crate::concurrently;
 use crate::configs::{self, AtTarget, is_same, shapes_records};
 use crate::direct::configuring::{Cause, UnappliedChange};
 use crate::direct::records::Stage;
@@ -20,7 +21,6 @@ use crate::mirror::config::MirrorConfig;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
 use crate::requests::{self, Created, Denied, incomplete};
-use crate::{concurrently, lock};
 
 /// A topic to create.
 struct Planned<'a> {
@@ -85,7 +85,7 @@ impl DirectTarget {
 
     /// Returns the reason why the copy in a dry run would be created without a config.
     pub(in crate::mirror) fn not_created(&self, topic: &str, config: &str) -> Option<UnappliedChange> {
-        self.validated().unmet.get(topic)?.iter().find(|one| one.change.0 == config).cloned()
+        self.validated.lock().unmet.get(topic)?.iter().find(|one| one.change.0 == config).cloned()
     }
 
     async fn create(&self, new: &[NewCopy<'_>], only_check: bool) -> Result<Vec<Created>, Denied> {
@@ -96,7 +96,7 @@ impl DirectTarget {
                 let Some(plain) = plain? else { return Ok(None) };
                 let planned = self.accepted(new, plain, brokers).await?;
                 if only_check {
-                    self.validated().unmet.insert(new.name.to_owned(), planned.unmet.clone());
+                    self.validated.lock().unmet.insert(new.name.to_owned(), planned.unmet.clone());
                     self.check_partitions(&planned).await?;
                 }
                 Ok(Some(planned))
@@ -258,7 +258,7 @@ impl DirectTarget {
     /// Validates the number of partitions if it is the highest so far. Each one counts against the controller's quota.
     async fn check_partitions(&self, planned: &Planned<'_>) -> Result<(), Denied> {
         let partitions = planned.new.partitions;
-        let tried = Arc::clone(&self.validated().partitions);
+        let tried = Arc::clone(&self.validated.lock().partitions);
         let mut tried = tried.lock().await;
         if partitions <= tried.accepted.max(1) {
             return Ok(());
@@ -276,10 +276,6 @@ impl DirectTarget {
 
     async fn validate(&self, topic: CreatableTopic) -> Created {
         self.claims.create(vec![topic], true).await.pop().ok_or_else(incomplete)?
-    }
-
-    fn validated(&self) -> MutexGuard<'_, Validated> {
-        lock(&self.validated)
     }
 
     /// Returns the chosen configs that a topic with these configs cannot store.

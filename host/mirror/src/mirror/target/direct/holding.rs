@@ -1,7 +1,7 @@
 //! Gives copies the configs that they need until their promotion, also after someone else has changed them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
@@ -14,7 +14,6 @@ use crate::direct::configuring::{Cause, Configuring};
 use crate::direct::held::{ConfiguredCopy, TIMESTAMP_TYPE, restamps};
 use crate::direct::housekeeping::Cleaner;
 use crate::direct::records::{Fillers, Stage};
-use crate::lock;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::topic::Topic;
 
@@ -54,7 +53,8 @@ impl DirectTarget {
                 fillers.push(Fillers::Rolling);
             }
             let was_restamping = restamps(&real);
-            let note_restamping = || was_restamping.then(|| self.watched().restamping = Some(Instant::now()));
+            let note_restamping =
+                || was_restamping.then(|| self.watched.lock().restamping = Some(Instant::now()));
             note_restamping();
             let mut copy = Configuring::copy(claims, &self.ignored, &state, real);
             let unmet = copy.hold(&configs, &fillers).await.map_err(retriable)?;
@@ -71,7 +71,7 @@ impl DirectTarget {
             let held = ConfiguredCopy::new(state.claim.clone(), &configs, &copy.real);
             self.check_properties(&held.properties)?;
             self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
-            self.watched().overrides.insert(topic.copy.clone(), overrides(&copy.real));
+            self.watched.lock().overrides.insert(topic.copy.clone(), overrides(&copy.real));
             topic.hold(Arc::new(held));
             Ok(())
         })
@@ -90,7 +90,7 @@ impl DirectTarget {
             let mut all =
                 self.claims.cluster.settings(Some(leader), &[&topic.copy]).await.map_err(of_target)?;
             let real = all.remove(&topic.copy).transpose().map_err(of_target)?.unwrap_or_default();
-            let applied = self.watched().restamping.map(|last| last + APPLYING);
+            let applied = self.watched.lock().restamping.map(|last| last + APPLYING);
             if restamps(&real) {
                 tracing::warn!(
                     topic = topic.copy,
@@ -114,7 +114,7 @@ impl DirectTarget {
             if let Ok(real) = &real {
                 self.follow_default(&topic, real).await?;
             }
-            let mut watched = self.watched();
+            let mut watched = self.watched.lock();
             if watched.overrides.get(&topic) != real.ok().map(|real| overrides(&real)).as_ref() {
                 watched.overrides.remove(&topic);
             }
@@ -124,11 +124,7 @@ impl DirectTarget {
 
     /// Returns true if a copy had its held configs at the last look.
     pub(in crate::mirror::target) fn is_unchanged(&self, topic: &str) -> bool {
-        self.watched().overrides.contains_key(topic)
-    }
-
-    fn watched(&self) -> MutexGuard<'_, ConfigWatch> {
-        lock(&self.watched)
+        self.watched.lock().overrides.contains_key(topic)
     }
 }
 
