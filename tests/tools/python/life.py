@@ -37,6 +37,7 @@ class Life:
         self.pool = ThreadPoolExecutor(2)
         self.operations = Operations(MIGRATE)
         self.keys = []
+        self.added = set()
         self.topics, self.billing_pods, self.moved, self.kept_records = {}, ["billing"], set(), 0
         self.user, self.values = None, map(str, itertools.count())
 
@@ -83,6 +84,7 @@ class Life:
 
     def grow(self):
         topic = self.topic()
+        self.added.add((topic, self.topics[topic]))
         self.topics[topic] += 1
         self.do("grow", topic, self.topics[topic])
 
@@ -237,8 +239,10 @@ class Life:
                 assert found == left, f"{topic} has {found} instead of {left}"
         value = next(self.values)
         everywhere = [(topic, index) for topic in self.topics for index in range(self.topics[topic])]
+        # A running producer learns of added partitions only after five minutes, also at a plain cluster.
+        known = [place for place in everywhere if place not in self.added]
         for writer in [*APPLICATIONS, pod()]:
-            offsets = migrated.write(writer, everywhere, value)
+            offsets = migrated.write(writer, known if writer in APPLICATIONS else everywhere, value)
             assert all(isinstance(offset, int) for offset in offsets.values()), offsets
         migrated.deploy_billing("billing")
         migrated.transact(value, True)
