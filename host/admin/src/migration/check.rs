@@ -243,9 +243,11 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
         |item: &Item| item.offset_topic.as_deref().is_some_and(|topic| dropped.contains(&topic));
     inventory.items.retain(|item| item.state != State::Failed || !is_replaced(item));
     let lost = note_partitions(&planned.topics, plan);
+    let is_lost = |item: &Item| item.kind == Kind::Partition && lost.contains(&item.name);
+    let may_skip = mirror.on_data_lost == OnDataLost::Stop;
     for item in &mut inventory.items {
-        if item.kind == Kind::Partition && lost.contains(&item.name) {
-            item.remedy = (mirror.on_data_lost == OnDataLost::Stop).then(|| SKIP.to_owned());
+        if is_lost(item) {
+            item.remedy = may_skip.then(|| SKIP.to_owned());
         } else if item.advises_rename() {
             item.remedy = Some(NO_RENAME.to_owned());
         }
@@ -261,11 +263,10 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             && (item.kind, item.state) != (Kind::Topic, State::Unmatched)
             && !(item.state == State::Unknown && will_join && roles.has_records)
     });
-    for problem in with_remedies(missing) {
-        match problem.ends_with(&at_target(SKIP, plan)) {
-            true => plan.refuse(problem, Remedy::Set("on-data-lost", "skip".to_owned())),
-            false => plan.problems.push(problem),
-        }
+    let (skippable, others): (Vec<_>, Vec<_>) = missing.partition(|item| may_skip && is_lost(item));
+    plan.problems.extend(with_remedies(others));
+    for problem in with_remedies(skippable) {
+        plan.refuse(problem, Remedy::Set("on-data-lost", "skip".to_owned()));
     }
     plan.notes.extend(caveats.iter().map(|(note, topics)| format!("{}: {note}", topics.join(", "))));
     let different = Note::all(inventory.items.iter().filter(|item| item.state == State::Different));
@@ -281,7 +282,7 @@ fn at_target(remedy: &str, plan: &Plan) -> String {
 }
 
 /// Describes these items. Some have a sentence of their own, which omits the remedy.
-fn with_remedies<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
+fn with_remedies(items: Vec<&Item>) -> Vec<String> {
     let mut whole = Vec::new();
     let mut texts = Vec::new();
     for item in items {
