@@ -137,6 +137,25 @@ mod tests {
     }
 
     #[test]
+    fn each_type_of_resource_has_the_operations_of_kafka() {
+        // The bits are those of the field `authorized_operations` for a user who may do everything.
+        let cases = [
+            (Acl::TOPIC, 3576),
+            (Acl::GROUP, 3400),
+            (Acl::CLUSTER, 8096),
+            (Acl::TRANSACTIONAL_ID, 272),
+            (0, 0),
+        ];
+        for (resource, bits) in cases {
+            assert_eq!(
+                operations(resource).iter().map(|operation| 1 << operation).sum::<i32>(),
+                bits,
+                "{resource}"
+            );
+        }
+    }
+
+    #[test]
     fn a_permission_includes_weaker_operations_and_a_denial_does_not() {
         // The operation of the ACL, the one that is checked, and the results for a permission and a denial.
         let cases = [

@@ -27,19 +27,16 @@ impl Exchange<'_, '_> {
         }
         let group = request.text(field::GROUP_ID).to_owned();
         let response = self.with_member(request).await?;
-        client
-            .expect_resets(&group, &partitions(&response, field::COMMITTED_OFFSET, |offset| offset < 0))
-            .await?;
+        client.expect_resets(&group, &without_commit(&response)).await?;
         Ok(response)
     }
 
     async fn list_offsets(&mut self, client: &Resuming<'_>, request: Fields) -> anyhow::Result<Fields> {
-        let latest = partitions(&request, field::TIMESTAMP, |time| time == LATEST);
+        let latest = asked_for_end(&request);
         let cluster = &self.era.link.cluster;
         let mut response = self.ask(request).await?;
         let listed = by_partition(&response, field::OFFSET);
-        let found = partitions(&response, field::OFFSET, |offset| offset >= 0);
-        let earlier = client.take_resets(&found).await?;
+        let earlier = client.take_resets(&with_offset(&response)).await?;
         // Below the log start, the member would reset its position again, and get the present end.
         let lowered =
             to_lower(&listed, &latest, &earlier).into_iter().map(|(partition, earlier)| async move {
@@ -50,6 +47,18 @@ impl Exchange<'_, '_> {
         replace_numbers(&mut response, &[field::OFFSET], offsets.collect());
         Ok(response)
     }
+}
+
+fn without_commit(response: &Fields) -> BTreeSet<Partition> {
+    partitions(response, field::COMMITTED_OFFSET, |offset| offset < 0)
+}
+
+fn asked_for_end(request: &Fields) -> BTreeSet<Partition> {
+    partitions(request, field::TIMESTAMP, |time| time == LATEST)
+}
+
+fn with_offset(response: &Fields) -> BTreeSet<Partition> {
+    partitions(response, field::OFFSET, |offset| offset >= 0)
 }
 
 /// Returns the partitions for which `is_meant` accepts the value of this field.
@@ -73,7 +82,57 @@ fn to_lower<'a>(
 
 #[cfg(test)]
 mod tests {
+    use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+    use verbatim_protocol::messages::list_offsets_response::{
+        ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+    };
+    use verbatim_protocol::messages::offset_fetch_response::{
+        OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+    };
+    use verbatim_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, OffsetFetchResponse};
+    use verbatim_protocol::protocol::Encodable;
+    use verbatim_protocol::shape::fields::Shapes;
+
     use super::*;
+
+    const VERSION: i16 = 1;
+
+    fn frame(header_bytes: usize, body: &impl Encodable) -> bytes::Bytes {
+        let mut frame = vec![0; header_bytes];
+        body.encode(&mut frame, VERSION).unwrap();
+        frame.into()
+    }
+
+    #[test]
+    fn the_steps_of_a_reset_are_recognized() -> anyhow::Result<()> {
+        let offset_fetch = Shapes::of(ApiKey::OffsetFetch.number()).unwrap();
+        let list_offsets = Shapes::of(ApiKey::ListOffsets.number()).unwrap();
+        // An offset or a timestamp, and whether it means no commit, the end, and a found offset.
+        let cases = [
+            (-2, [true, false, false]),
+            (-1, [true, true, false]),
+            (0, [false, false, true]),
+            (1, [false, false, true]),
+        ];
+        for (number, expected) in cases {
+            let partition = OffsetFetchResponsePartition::default().with_committed_offset(number);
+            let topic = OffsetFetchResponseTopic::default().with_partitions(vec![partition]);
+            let commits = frame(4, &OffsetFetchResponse::default().with_topics(vec![topic]));
+            let partition = ListOffsetsPartition::default().with_timestamp(number);
+            let topic = ListOffsetsTopic::default().with_partitions(vec![partition]);
+            let question = frame(10, &ListOffsetsRequest::default().with_topics(vec![topic]));
+            let partition = ListOffsetsPartitionResponse::default().with_offset(number);
+            let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
+            let answer = frame(4, &ListOffsetsResponse::default().with_topics(vec![topic]));
+            let found = [
+                without_commit(&offset_fetch.response(VERSION, commits)?),
+                asked_for_end(&list_offsets.request(VERSION, question)?),
+                with_offset(&list_offsets.response(VERSION, answer)?),
+            ];
+            assert_eq!(found.map(|partitions| !partitions.is_empty()), expected, "{number}");
+        }
+        Ok(())
+    }
 
     #[test]
     fn a_reset_to_the_end_returns_to_the_end_before_the_switch() {
