@@ -24,6 +24,7 @@ use verbatim_protocol::tag::{AnswerTag, RequestTag, answer_tag, set_request_tag}
 /// fields.
 const PRODUCE_VERSIONS: (i16, i16) = (9, 12);
 pub(crate) const FETCH_VERSIONS: (i16, i16) = (12, 12);
+const FETCH_BYTES: i32 = 1 << 20;
 
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -215,9 +216,9 @@ impl Client {
         let partition = FetchPartition::default()
             .with_partition(partition)
             .with_fetch_offset(offset)
-            .with_partition_max_bytes(1 << 20);
+            .with_partition_max_bytes(FETCH_BYTES);
         let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
+        let request = FetchRequest::default().with_max_bytes(FETCH_BYTES).with_topics(vec![topic]);
         let response = self.send(FETCH_VERSIONS, &request)?;
         ensure!(response.error_code == 0, "Fetch answered {}", response.error_code);
         let topic = response.responses.into_iter().next().context("no topic in the response")?;
@@ -236,8 +237,13 @@ impl Client {
     pub fn fetch_all(&self, partition: (&str, i32), mut offset: i64) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         loop {
-            let fetched = self.fetch(partition, offset)?;
+            let mut fetched = self.fetch(partition, offset)?;
             ensure!(fetched.error_code == 0, "Fetch at {offset} answered {}", fetched.error_code);
+            // Kafka cuts the last batch of a full response.
+            if i32::try_from(fetched.records.len())? == FETCH_BYTES {
+                let last = verbatim_batch::frames(&fetched.records).last().context("no whole batch")?;
+                fetched.records.truncate(last.range().end);
+            }
             let headers = crate::segments::headers(&fetched.records)?;
             let Some(next) = headers.last().and_then(verbatim_batch::Header::next_offset) else {
                 return Ok(bytes);
