@@ -82,6 +82,7 @@ fn to_lower<'a>(
 
 #[cfg(test)]
 mod tests {
+    use anyhow::Context as _;
     use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     use verbatim_protocol::messages::list_offsets_response::{
         ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -97,16 +98,16 @@ mod tests {
 
     const VERSION: i16 = 1;
 
-    fn frame(header_bytes: usize, body: &impl Encodable) -> bytes::Bytes {
+    fn frame(header_bytes: usize, body: &impl Encodable) -> anyhow::Result<bytes::Bytes> {
         let mut frame = vec![0; header_bytes];
-        body.encode(&mut frame, VERSION).unwrap();
-        frame.into()
+        body.encode(&mut frame, VERSION)?;
+        Ok(frame.into())
     }
 
     #[test]
     fn the_steps_of_a_reset_are_recognized() -> anyhow::Result<()> {
-        let offset_fetch = Shapes::of(ApiKey::OffsetFetch.number()).unwrap();
-        let list_offsets = Shapes::of(ApiKey::ListOffsets.number()).unwrap();
+        let offset_fetch = Shapes::of(ApiKey::OffsetFetch.number()).context("no shapes")?;
+        let list_offsets = Shapes::of(ApiKey::ListOffsets.number()).context("no shapes")?;
         // An offset or a timestamp, and whether it means no commit, the end, and a found offset.
         let cases = [
             (-2, [true, false, false]),
@@ -117,13 +118,13 @@ mod tests {
         for (number, expected) in cases {
             let partition = OffsetFetchResponsePartition::default().with_committed_offset(number);
             let topic = OffsetFetchResponseTopic::default().with_partitions(vec![partition]);
-            let commits = frame(4, &OffsetFetchResponse::default().with_topics(vec![topic]));
+            let commits = frame(4, &OffsetFetchResponse::default().with_topics(vec![topic]))?;
             let partition = ListOffsetsPartition::default().with_timestamp(number);
             let topic = ListOffsetsTopic::default().with_partitions(vec![partition]);
-            let question = frame(10, &ListOffsetsRequest::default().with_topics(vec![topic]));
+            let question = frame(10, &ListOffsetsRequest::default().with_topics(vec![topic]))?;
             let partition = ListOffsetsPartitionResponse::default().with_offset(number);
             let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
-            let answer = frame(4, &ListOffsetsResponse::default().with_topics(vec![topic]));
+            let answer = frame(4, &ListOffsetsResponse::default().with_topics(vec![topic]))?;
             let found = [
                 without_commit(&offset_fetch.response(VERSION, commits)?),
                 asked_for_end(&list_offsets.request(VERSION, question)?),
