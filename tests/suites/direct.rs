@@ -12,6 +12,7 @@ mod kinds;
 mod logs;
 mod lowered;
 mod mirror;
+mod rolling;
 mod sharing;
 
 use anyhow::{Context, ensure};
@@ -30,7 +31,8 @@ use verbatim_tests::{bench, not_run, soak, wait_for};
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// The parts of a short run.
-const SHORT: [&str; 7] = ["source", "admin", "existing", "truncated", "lowered", "chains", "faults"];
+const SHORT: [&str; 8] =
+    ["source", "admin", "existing", "truncated", "lowered", "rolling", "chains", "faults"];
 
 /// The settings of the target, after [`LIVELY`]. Its brokers quickly forget producers whose records are old, and a busy
 /// machine rarely causes an election.
@@ -80,7 +82,10 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
         together(vec![("absent", Box::new(|| absent::a_late_replica_loses_its_fillers(&mut scene)))]);
     let continued =
         together(vec![("truncated", Box::new(|| absent::a_truncated_replica_delays_no_filler(&mut scene)))]);
-    let restored = together(vec![("lowered", Box::new(|| lowered::a_kept_copy_gets_its_config(&scene)))]);
+    let restored = together(vec![
+        ("lowered", Box::new(|| lowered::a_kept_copy_gets_its_config(&scene))),
+        ("rolling", Box::new(|| rolling::fillers_begin_no_segment(&scene))),
+    ]);
     let chained =
         together(vec![("chains", Box::new(|| chains::keep_offsets_and_replicas(&mut scene, seeds[4])))]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);

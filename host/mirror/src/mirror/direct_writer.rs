@@ -67,8 +67,6 @@ pub(super) struct SessionCarryOver {
     /// The time since which the leader refuses DeleteRecords although it reports a `cleanup.policy` that permits it.
     refused_at: Option<Instant>,
     cleaning: CleanerProgress,
-    /// The last time at which another partition was seen to begin a segment.
-    roll_seen: Option<Instant>,
 }
 
 /// The progress of the fillers in gaps.

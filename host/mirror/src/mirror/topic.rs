@@ -37,6 +37,8 @@ pub(super) struct Topic {
     pub(super) changing: Mutex<()>,
     /// Shared by the appends to a compacted direct copy that must not begin a segment.
     pub(super) appending: tokio::sync::RwLock<()>,
+    /// The last time at which a direct copy was seen to have the config that begins segments.
+    roll_seen: parking_lot::Mutex<Option<Instant>>,
     /// The last known state of a direct copy, and the time at which its configs were last held, unless they are in doubt.
     configured: parking_lot::Mutex<(Option<Arc<ConfiguredCopy>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
@@ -88,6 +90,7 @@ impl Topic {
             is_copy: AtomicBool::new(false),
             changing: Mutex::new(()),
             appending: tokio::sync::RwLock::new(()),
+            roll_seen: parking_lot::Mutex::default(),
             configured: parking_lot::Mutex::default(),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),
@@ -109,6 +112,14 @@ impl Topic {
 
     pub(super) fn hold(&self, configured: Arc<ConfiguredCopy>) {
         *self.configured.lock() = (Some(configured), Some(Instant::now()));
+    }
+
+    pub(super) fn note_roll(&self) {
+        *self.roll_seen.lock() = Some(Instant::now());
+    }
+
+    pub(super) fn has_rolled_within(&self, age: Duration) -> bool {
+        self.roll_seen.lock().is_some_and(|at| at.elapsed() < age)
     }
 
     pub(super) fn doubt_held(&self) {

@@ -119,21 +119,27 @@ impl Writer<'_> {
             return Ok(());
         }
         let Some((offset, timestamp)) = self.at.roll.filter(|(offset, _)| *offset < self.at.end) else {
-            self.carry_over.roll_seen = Some(Instant::now());
-            return self.enter(Some(Fillers::Writing)).await;
+            return self.end_roll(Fillers::Writing).await;
         };
         let deadline = Instant::now() + REPLICA_MAX;
         for replica in self.replicas().await? {
             self.wait_for_end(replica.node, offset.saturating_add(1).max(self.start), deadline).await?;
         }
         self.at.segment_ms = Some(timestamp);
-        self.carry_over.roll_seen = Some(Instant::now());
         let cleaning = &mut self.carry_over.cleaning;
         cleaning.since = None;
         cleaning.is_kept_new = false;
         cleaning.rolls = cleaning.rolls.saturating_add(1);
         self.save().await?;
-        self.enter(Some(Fillers::Cleaning)).await
+        self.end_roll(Fillers::Cleaning).await
+    }
+
+    async fn end_roll(&mut self, next: Fillers) -> Result<(), SessionEnd> {
+        // The other partitions see the next stage before the config is restored, and the brokers apply it later still.
+        self.task.topic.note_roll();
+        let entered = self.enter(Some(next)).await;
+        self.task.topic.note_roll();
+        entered
     }
 
     /// Waits while another partition begins a segment. Each write would begin one here as well.
@@ -141,6 +147,8 @@ impl Writer<'_> {
         let store = &self.direct.claims.store;
         let mut known = Vec::new();
         let mut since = Instant::now();
+        let is_filling = self.fillers == Some(Fillers::Writing);
+        let mut must_ask = is_filling;
         if self.fillers.is_some() {
             // The other partition may belong to another mirror.
             self.task
@@ -154,9 +162,15 @@ impl Writer<'_> {
             let mut stages = store.all::<Fillers>(&self.configured.claim).map_err(of_target)?;
             stages.retain(|_, stage| *stage == Fillers::Rolling);
             if !stages.is_empty() {
-                self.carry_over.roll_seen = Some(Instant::now());
-            } else if self.carry_over.roll_seen.is_none_or(|seen| seen.elapsed() >= SPREADING) {
-                return Ok(());
+                self.task.topic.note_roll();
+                must_ask = is_filling;
+            } else if !self.task.topic.has_rolled_within(SPREADING) {
+                if !must_ask || since.elapsed() > REPLICA_MAX {
+                    return Ok(());
+                }
+                must_ask = self.end_leftover_roll().await?;
+                // A roll may have begun during the request.
+                continue;
             }
             if !stages.keys().eq(&known) {
                 known = Vec::from_iter(stages.into_keys());
@@ -172,6 +186,21 @@ impl Writer<'_> {
             }
             self.pause().await?;
         }
+    }
+
+    /// Restores the config, and returns true, if the leader still has that of a roll. Its partition may have lost its connection.
+    ///
+    /// Fillers that begin a segment give it their timestamp, and the source may have no later record to begin the next one.
+    async fn end_leftover_roll(&self) -> Result<bool, SessionEnd> {
+        let node = self.leader.node;
+        let unknown =
+            || PartitionError::retriable(format!("target: broker {node} does not report segment.ms"));
+        let is_left = self.config_at(node, ROLLING.0).await?.ok_or_else(unknown)? == ROLLING.1;
+        if is_left {
+            self.direct.hold(&self.task.topic).await?;
+            self.task.topic.note_roll();
+        }
+        Ok(is_left)
     }
 
     /// Returns true once a replica's log ends at this offset or later, or false after the deadline.
