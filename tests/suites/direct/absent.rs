@@ -1,5 +1,6 @@
 //! Compacted topics whose copies need fillers after a broker of the target was down.
 
+use super::logs::compacted_with_old_record;
 use super::mirror::{Status, status};
 use super::{Scene, wait_until_in_sync};
 use anyhow::{Context as _, ensure};
@@ -60,10 +61,7 @@ pub(super) fn a_truncated_replica_delays_no_filler(scene: &mut Scene) -> anyhow:
     let home = Home::new()?;
     let host = home.start()?;
     let client = Client::connect(host.address())?;
-    let scripts = Script::create(&client, (topic, 1), 0, &[("cleanup.policy", "compact")])?;
-    let mut script = scripts.into_iter().next().context("no partition")?;
-    script.age_ms = 60_000;
-    script.add(1, 1, None)?;
+    let mut script = compacted_with_old_record(&client, topic)?;
     script.send(&client)?;
     let mirror = scene.start(User::Admin, &host.bootstrap(), topic)?;
     mirror.until_end(name, 1)?;

@@ -101,3 +101,12 @@ impl Logs {
         self.scripts.iter().map(range).collect()
     }
 }
+
+/// Creates a compacted topic with one partition. Its script has a record from a minute ago, which is not yet sent.
+pub(super) fn compacted_with_old_record(client: &Client, topic: &str) -> anyhow::Result<Script> {
+    let scripts = Script::create(client, (topic, 1), 0, &[("cleanup.policy", "compact")])?;
+    let mut script = scripts.into_iter().next().context("no partition")?;
+    script.age_ms = 60_000;
+    script.add(1, 1, None)?;
+    Ok(script)
+}

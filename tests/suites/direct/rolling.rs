@@ -1,12 +1,12 @@
 //! A compacted copy that still has the config with which another partition has begun a segment.
 
-use anyhow::Context as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::script::Script;
 
 use super::Scene;
+use super::logs::compacted_with_old_record;
 
 /// Copies a gap whose fillers have the timestamp of the last record, which must begin the next segment.
 pub(super) fn fillers_begin_no_segment(scene: &Scene) -> anyhow::Result<()> {
@@ -14,10 +14,7 @@ pub(super) fn fillers_begin_no_segment(scene: &Scene) -> anyhow::Result<()> {
     let home = Home::new()?;
     let host = home.start()?;
     let client = Client::connect(host.address())?;
-    let scripts = Script::create(&client, (topic, 1), 0, &[("cleanup.policy", "compact")])?;
-    let mut script = scripts.into_iter().next().context("no partition")?;
-    script.age_ms = 60_000;
-    script.add(1, 1, None)?;
+    let mut script = compacted_with_old_record(&client, topic)?;
     // After a first gap, the mirror has ended its own changes of the configs.
     script.age_ms = 30_000;
     add_gap(&mut script, &client)?;
