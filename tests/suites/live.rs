@@ -1,5 +1,6 @@
 //! `verbatim migrate --live` moves the running clients of two gateways between secured clusters.
 
+mod abandoned;
 mod cases;
 mod commits;
 mod failures;

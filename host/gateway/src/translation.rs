@@ -16,7 +16,7 @@ pub(crate) mod transactions;
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use verbatim_client::cluster::Broker;
 use verbatim_net::server::relay::Requests;
@@ -34,6 +34,7 @@ use crate::upstream::pool::{Coordinated, Pool};
 
 /// The last version with a single key.
 pub(crate) const FIND_COORDINATOR_VERSION: i16 = 3;
+const GIVEN_UP: &str = "the client has given up its request";
 
 /// One request whose response the gateway awaits. The broker always sees it, and thus checks the client's permissions.
 pub(crate) struct Exchange<'a, 'b> {
@@ -48,6 +49,8 @@ pub(crate) struct Exchange<'a, 'b> {
     pub(crate) shapes: Shapes,
     pub(crate) client: &'a mut Requests<'b, Shared>,
     pub(crate) pool: &'a mut Pool<'b>,
+    /// Whether a broker has got the request already.
+    pub(crate) is_sent: bool,
 }
 
 impl Exchange<'_, '_> {
@@ -88,11 +91,17 @@ impl Exchange<'_, '_> {
     }
 
     async fn ask_at(&mut self, broker: &Broker, frame: Bytes, delay: Duration) -> anyhow::Result<Fields> {
-        Ok(self.shapes.response(self.version, self.pool.to(broker).await?.ask(frame, delay).await?)?)
+        let upstream = self.pool.to(broker).await?;
+        // A client that has left may have sent later requests over another connection, which a repetition would undo.
+        if self.is_sent && self.client.look_for_end() {
+            bail!(GIVEN_UP);
+        }
+        self.is_sent = true;
+        Ok(self.shapes.response(self.version, upstream.ask(frame, delay).await?)?)
     }
 
     async fn wait<T>(&mut self, wait: impl Future<Output = T>) -> anyhow::Result<T> {
-        self.client.unless_closed(wait).await.context("the client has given up its request")
+        self.client.unless_closed(wait).await.context(GIVEN_UP)
     }
 }
 

@@ -4,7 +4,7 @@ use super::scene::PATIENCE;
 use anyhow::ensure;
 use bytes::Bytes;
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::ops::RangeInclusive;
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -79,6 +79,11 @@ impl Wire {
         let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version))?;
         ensure!(header.correlation_id == id);
         Ok(frame)
+    }
+
+    /// Closes the client's half of the connection, so that [`Self::ends`] can show when the peer has finished.
+    pub(crate) fn stop_sending(&self) -> anyhow::Result<()> {
+        Ok(self.stream.shutdown(Shutdown::Write)?)
     }
 
     /// Returns true if the peer closes the connection without sending anything more.

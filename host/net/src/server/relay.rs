@@ -231,7 +231,12 @@ impl<'a, R: Relay> Requests<'a, R> {
         None
     }
 
-    /// Returns true once [`Self::unless_closed`] has seen the end. Further requests may lie before it.
+    /// Returns true if the end of the connection has arrived by now, without waiting for it.
+    pub fn look_for_end(&mut self) -> bool {
+        pin!(unconstrained(self.until_closed())).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    /// Returns true once [`Self::unless_closed`] or [`Self::look_for_end`] has seen the end. Further requests may lie before it.
     pub fn has_closed(&self) -> bool {
         self.has_closed
     }

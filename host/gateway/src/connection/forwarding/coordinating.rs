@@ -73,6 +73,7 @@ impl Forwarder<'_> {
             shapes,
             client,
             pool,
+            is_sent: false,
         };
         let exchanged = async {
             exchange.outlast_renewals(&request).await?;
