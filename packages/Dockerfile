@@ -3,7 +3,7 @@
 #     docker build --file packages/Dockerfile --tag verbatim .
 #
 # packages/image.py reads the settings of the last stage, so that `make image` builds the same image without Docker.
-FROM rust:1.95 AS build
+FROM rust:1.100 AS build
 WORKDIR /source
 COPY . .
 RUN make build && mkdir /image && python3 packages/image.py target/release/verbatim | tar -x -C /image

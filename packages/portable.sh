@@ -8,7 +8,7 @@ zig=target/tools/zig
 if [ ! -x "$zig/bin/cargo-zigbuild" ]; then
     echo "installing cargo-zigbuild, which links for other versions of glibc, in $zig" >&2
     python3 -m venv "$zig"
-    "$zig/bin/python" -m pip install --quiet cargo-zigbuild==0.24.1 ziglang==0.17.1
+    "$zig/bin/python" -m pip install --quiet cargo-zigbuild==0.25.1 ziglang==0.17.1
 fi
 
 target=x86_64-unknown-linux-gnu

@@ -255,11 +255,11 @@ fn componentize(module: &Module, core: &[u8]) -> Result<Vec<u8>, String> {
     wit_component::ComponentEncoder::default()
         .validate(true)
         .module(core)
-        .and_then(|mut encoder| encoder.encode())
+        .and_then(|encoder| encoder.encode())
         .map_err(|error| format!("the module {} does not become a component: {error:#}", module.package))
 }
 
-/// Returns the outer build's target folder, which lies above `[<triple>/]<profile>/build/<package>/out`.
+/// Returns the outer build's target folder, which lies above `[<triple>/]<profile>/build`.
 fn target_dir(out_dir: &Path) -> Result<PathBuf, String> {
     let profile = out_dir
         .ancestors()

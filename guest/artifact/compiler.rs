@@ -18,6 +18,9 @@ const CHOICE: &str = "VERBATIM_WASM_COMPILER";
 /// distribution installs it.
 const DISTRIBUTION: [&str; 2] = ["target/tools/rustc-web/rustc", "/usr/bin/rustc"];
 
+/// Distributions lag behind the version that the workspace requires, and the modules need only this one.
+const DISTRIBUTION_MIN: (u32, u32) = (1, 95);
+
 /// A compiler for wasm32.
 pub(crate) enum Compiler {
     /// The current toolchain, which has the target's standard library.
@@ -36,7 +39,7 @@ impl Compiler {
             Self::Distribution { rustc, linker } => {
                 cargo.env("RUSTC", rustc).env("RUSTC_BOOTSTRAP", "1");
                 cargo.env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", linker);
-                cargo.args(["-Z", "build-std=std,panic_abort"]);
+                cargo.args(["-Z", "build-std=std,panic_abort", "--ignore-rust-version"]);
             }
         }
     }
@@ -86,9 +89,8 @@ fn has_std(target_lib: &Path) -> bool {
 fn has_source(rustc: &Path) -> bool {
     let Some(sysroot) = ask(rustc, &["--print", "sysroot"]) else { return false };
     let Some(version) = ask(rustc, &["--version"]) else { return false };
-    let wanted = env::var("CARGO_PKG_RUST_VERSION").unwrap_or_default();
     let number = version.split_whitespace().nth(1).unwrap_or_default();
-    Path::new(&sysroot).join("lib/rustlib/src/rust/library/std").exists() && parts(number) >= parts(&wanted)
+    Path::new(&sysroot).join("lib/rustlib/src/rust/library/std").exists() && parts(number) >= DISTRIBUTION_MIN
 }
 
 /// Parses `1.96.0` as (1, 96). Parts that are not numbers become 0.

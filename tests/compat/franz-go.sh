@@ -5,8 +5,8 @@
 #   franz-go.sh run ADDRESS SECONDS TEST...  runs tests and prints `pass`, `fail` or `skip` with the name of each
 . "$(dirname "$0")/../tools/common.sh"
 
-version=v1.22.3
-sum=h1:RHe35s34pKefMLyL+ZYJ6mQVtfFZz4zHDHVkTyACur0=
+version=v1.22.6
+sum=h1:jcKpJq+Vr1yKHyng0neftDKT09DN8wQLmm+CCbVVU4w=
 suite="$tools/franz-go"
 # This test stops reading after two topics, even if one of them is __consumer_offsets, and then misses one of its own.
 correction='/^func Test848RegexBrokerResolves/,/^}/s/if len(ft.Records()) > 0/& \&\& (producible || ft.Topic != internal)/'

@@ -1,6 +1,5 @@
 //! The programs of earlier releases, as documentation tests. Rustdoc links all of them into one executable, and neither
 //! rustfmt nor clippy reads them.
-#![cfg(doctest)]
 
 /// Includes a program with a function `main`. With `no_run`, it is only compiled.
 macro_rules! program {

@@ -50,7 +50,7 @@ const LAST: &[(&str, Check)] = &[("schema", refusals::only_invalid_batches_fail)
 #[test]
 fn clients_and_rules_work_through_a_gateway() -> anyhow::Result<()> {
     let mut missing = Vec::new();
-    for (part, tool) in [("streams", "streams-count"), ("failing", "clang")] {
+    for (part, tool) in [("streams", "streams-count"), ("failing", "clang-22")] {
         let found = tools::for_part(&format!("the part {part}"), || tools::find(tool))?;
         missing.extend(found.is_none().then_some(part));
     }

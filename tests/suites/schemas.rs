@@ -262,7 +262,7 @@ fn a_host_waits_for_schemas(host: &Host, registry: &Registry) -> anyhow::Result<
     ensure!(during == [AGAIN; 2], "{during:?}");
     wait_for("first batch", PATIENCE, || Ok((idempotent(0, later)? == 0).then_some(())))?;
     ensure!(idempotent(1, known)? == 0);
-    if tools::for_part("a rule in C", || tools::find("clang"))?.is_some() {
+    if tools::for_part("a rule in C", || tools::find("clang-22"))?.is_some() {
         a_rule_in_c_asks_too(&folder, (&client, &data), registry)?;
     }
     Ok(())

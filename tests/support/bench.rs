@@ -95,7 +95,7 @@ impl Topic {
         let before = self.log_bytes(&kafka.data(), self.name)?;
         let seconds = match (self.transaction, self.days) {
             (0, 0) => self.produce(&kafka.bootstrap(), None).map(|()| None)?,
-            _ => Some(self.write_history(&kafka.bootstrap())?).filter(|_| self.transaction > 0),
+            _ => (self.transaction > 0).then_some(self.write_history(&kafka.bootstrap())?),
         };
         let bytes = self.log_bytes(&kafka.data(), self.name)?.saturating_sub(before);
         if self.start > 0 {

@@ -17,7 +17,8 @@ static FILE: OnceLock<(OsString, Vec<u8>)> = OnceLock::new();
 /// Keeps the code from the data folder of a started host, unless some is kept already.
 pub(crate) fn keep(data: &Path) {
     let find = || {
-        let digest = format!("{:x}", Sha256::digest(verbatim_artifact::exact_mirroring().ok()?));
+        let digest = Sha256::digest(verbatim_artifact::exact_mirroring().ok()?);
+        let digest = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
         let file = fs::read_dir(data.join(FOLDER)).ok()?.flatten().find(|file| {
             file.file_name().to_string_lossy().starts_with(&digest) && file.path().extension().is_none()
         })?;

@@ -31,6 +31,9 @@ pub mod segments;
 pub mod service;
 pub mod tools;
 
+// Only benchmarks use it, but a development dependency cannot be optional.
+#[cfg(feature = "criterion")]
+use criterion as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -66,13 +66,14 @@ fn newer_source(program: &Path, target: &Path) -> anyhow::Result<Option<PathBuf>
     Ok(sources.into_iter().filter(is_source).find(is_newer).map(PathBuf::from))
 }
 
-/// Returns the folder with the results of the current build profile. The running test is in its subfolder `deps`.
+/// Returns the folder with the results of the current build profile. The running test is below its subfolder `build`.
 ///
 /// # Errors
 /// Fails if the test is in a different folder.
 pub fn profile_folder() -> anyhow::Result<PathBuf> {
     let test = std::env::current_exe()?;
-    test.ancestors().nth(2).map(Path::to_path_buf).context("the test is not in a target folder")
+    let build = test.ancestors().find(|folder| folder.ends_with("build"));
+    build.and_then(Path::parent).map(Path::to_path_buf).context("the test is not in a target folder")
 }
 
 pub(crate) fn is_benchmark() -> anyhow::Result<bool> {

@@ -109,6 +109,15 @@ END
     chmod +x "$tools/bin/$1"
 }
 
+# older_java VERSION: installs this Java into target/tools/java-VERSION. Programs from before Java 24 need what it has removed,
+# such as the call with which Kafka 3 finds its login.
+older_java() {
+    [ ! -x "$tools/java-$1/bin/java" ] || return 0
+    say "installing Java $1 from conda-forge"
+    limit 600 micromamba create --yes --quiet --prefix "$tools/java-$1" --channel conda-forge "openjdk=$1" >"$tools/java-$1.log" 2>&1 ||
+        fail "cannot install Java $1 with micromamba, see $tools/java-$1.log"
+}
+
 # go_module MODULE@VERSION SUM FOLDER: copies a Go module with its tests, after verifying its checksum.
 go_module() {
     found=$(limit 300 go mod download -json "$1") || return 1

@@ -9,6 +9,7 @@ folder="$tools/defaults"
 set -- "$0" "$source"/*.* "$here/readers/go/go.mod" "$here/readers/go/defaults/main.go"
 ! current defaults "$@" || exit 0
 
+older_java 17
 say "installing the applications with default settings"
 rm -rf "$folder"
 mkdir -p "$folder"
@@ -16,7 +17,7 @@ mkdir -p "$folder"
     ls "$tools/readers/old/kafka" "$tools/node/node_modules/kafkajs" &&
         limit 600 go build -C "$here/readers/go" -buildvcs=false -o "$folder/go" ./defaults &&
         limit 600 mvn --batch-mode --quiet --file "$source/pom.xml" dependency:copy-dependencies -DoutputDirectory="$folder" &&
-        javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$folder/*" "$source/Defaults.java"
+        javac --release 17 -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$folder/*" "$source/Defaults.java"
 } >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log"
 cp "$source/python.py" "$source/kafkajs.cjs" "$folder/"
 
@@ -28,6 +29,6 @@ launcher defaults-kafka-python-2.0 "env PYTHONPATH=\"\$tools/readers/old\" $pyth
 launcher defaults-kafkajs "env NODE_PATH=\"\$tools/node/node_modules\" node \"\$tools/defaults/kafkajs.cjs\""
 launcher defaults-sarama "\"\$tools/defaults/go\""
 launcher defaults-kafka-go "\"\$tools/defaults/go\""
-launcher defaults-java-2.4 "java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
+launcher defaults-java-2.4 "\"\$tools/java-17/bin/java\" -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
 -cp \"\$tools/defaults:\$tools/defaults/*\" Defaults"
 done_with defaults "$@"

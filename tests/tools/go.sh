@@ -7,7 +7,7 @@ set -- "$0" "$here/go/client.go" "$here/go/basics/main.go" "$here/go/paced/main.
 if current go "$@" && [ -x "$tools/bin/go-client" ]; then
     exit 0
 fi
-have go || fail "Go 1.26 or later is not installed"
+have go || fail "Go 1.27 or later is not installed"
 say "downloading franz-go and compiling its test programs"
 (cd "$here/go" && limit 600 go build -o "$tools/bin/go-client" . &&
     limit 600 go build -o "$tools/bin/go-paced" ./paced &&

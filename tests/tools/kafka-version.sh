@@ -11,7 +11,7 @@ command_for() {
     cat >"$tools/bin/$1-$2" <<END
 #!/bin/sh
 here=\$(cd "\$(dirname "\$0")/.." && pwd)
-exec java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData \\
+exec $java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData \\
     -cp "\$here/kafka-$2:\$here/kafka-$2/libs/*" $3 "\$@"
 END
     chmod +x "$tools/bin/$1-$2"
@@ -19,6 +19,12 @@ END
 
 for version; do
     ! current "kafka-$version" "$0" "$pom" || continue
+    java=java
+    case $version in 3.*)
+        older_java 17
+        java="\"\$here/java-17/bin/java\""
+        ;;
+    esac
     say "downloading Apache Kafka $version with Maven"
     rm -rf "$tools/kafka-$version"
     limit 600 mvn --batch-mode --quiet --file "$pom" -Dkafka.version="$version" dependency:copy-dependencies \

@@ -9,10 +9,7 @@ requirements="$here/lint/requirements.txt"
 
 if ! current lint "$requirements" || [ ! -x "$tools/lint/bin/ruff" ]; then
     say "creating target/tools/lint with the packages of lint/requirements.txt"
-    # Debian packages the module venv separately.
-    python3 -m venv --clear "$tools/lint" >/dev/null 2>&1 ||
-        { apt_install python3 python3-venv && python3 -m venv --clear "$tools/lint"; } ||
-        fail "install Python 3 with its module venv"
+    python3 -m venv --clear "$tools/lint" || fail "install Python 3.14 or later with its module venv"
     limit 600 "$tools/lint/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
         --requirement "$requirements" || fail "cannot install the Python packages"
     done_with lint "$requirements"
@@ -21,7 +18,7 @@ fi
 set -- "$here/lint/package.json" "$here/lint/package-lock.json" "$here/lint/eslint.config.mjs"
 if ! current lint-js "$@" || [ ! -x "$tools/lint-js/node_modules/.bin/eslint" ]; then
     say "creating target/tools/lint-js with the packages of lint/package.json"
-    have npm || apt_install nodejs npm || fail "install Node.js 20.19 or later with npm"
+    have npm || fail "install Node.js 26 or later with npm"
     mkdir -p "$tools/lint-js"
     cp "$@" "$tools/lint-js/"
     (cd "$tools/lint-js" && limit 300 npm ci --ignore-scripts --no-audit --no-fund) >"$tools/lint-js.log" 2>&1 ||
@@ -29,7 +26,7 @@ if ! current lint-js "$@" || [ ! -x "$tools/lint-js/node_modules/.bin/eslint" ];
     done_with lint-js "$@"
 fi
 
-have gofmt || apt_install golang-go || fail "install Go, which includes gofmt"
+have gofmt || fail "install Go 1.27 or later, which includes gofmt"
 have shellcheck || apt_install shellcheck || fail "install ShellCheck, which most distributions call shellcheck"
 
 if [ ! -x "$tools/cargo-deny/bin/cargo-deny" ]; then

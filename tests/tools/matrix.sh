@@ -14,10 +14,10 @@ for_go() {
     limit 600 go build -C "$source/go" -buildvcs=false -modfile "$3" -o "$tools/bin/matrix-$2" "./$1"
 }
 
-# for_java RELEASE CLASS-PATH
+# for_java RELEASE JAVA CLASS-PATH
 for_java() {
-    launcher "matrix-$1" "java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
--cp \"$installed:$2\" Matrix"
+    launcher "matrix-$1" "\"$2\" -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
+-cp \"$installed:$3\" Matrix"
 }
 
 # for_python LIBRARY RELEASE ENVIRONMENT
@@ -32,8 +32,9 @@ for_node() {
 
 install_current() {
     cp "$source/python.py" "$source/kafkajs.cjs" "$folder/" || return
-    javac -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$tools/kafka/libs/*" "$source/Matrix.java" || return
-    for_java java "\$tools/kafka/libs/*"
+    # The old client runs the same classes.
+    javac --release 17 -Xlint:all,-path,-classfile -Werror -proc:none -d "$folder" -cp "$tools/kafka/libs/*" "$source/Matrix.java" || return
+    for_java java java "\$tools/kafka/libs/*"
     for_node kafkajs "\$tools/node"
     for library in librdkafka kafka-python aiokafka; do
         for_python "$library" "$library" "\$tools/python"
@@ -50,7 +51,8 @@ install_old() {
         limit 300 mvn --batch-mode --quiet --file "$here/defaults/pom.xml" dependency:copy -Dartifact="$artifact" \
             -DoutputDirectory="$folder/java" || return
     done
-    for_java java-3.0 "$installed/java/*"
+    older_java 17
+    for_java java-3.0 "\$tools/java-17/bin/java" "$installed/java/*"
     limit 300 npm install --prefix "$folder/node" --ignore-scripts --no-audit --no-fund kafkajs@1.15.0 || return
     for_node kafkajs-1.15 "$installed/node"
     # These releases have no wheels for a later Python.

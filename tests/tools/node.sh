@@ -7,7 +7,7 @@ set -- "$0" "$here/node/package.json" "$here/node/package-lock.json"
 if current node "$@" && have node; then
     exit 0
 fi
-have node && have npm || apt_install nodejs npm || fail "Node is not installed"
+have node && have npm || fail "Node.js 26 or later is not installed"
 say "downloading kafkajs"
 mkdir -p "$tools/node"
 cp "$here/node/package.json" "$here/node/package-lock.json" "$tools/node/"

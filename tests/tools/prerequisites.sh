@@ -19,6 +19,23 @@ lacks_other() {
     commands="$commands && $2"
 }
 
+# shellcheck disable=SC2016 # The user's shell expands the variables.
+needs_micromamba() {
+    case $missing in *micromamba*) return 0 ;; esac
+    have micromamba || lacks_other micromamba 'curl -fsSL https://micro.mamba.pm/install.sh | bash && PATH="$HOME/.local/bin:$PATH"'
+}
+
+# lacks_forged PROGRAM FOLDER PACKAGE: notes a program that conda-forge has.
+lacks_forged() {
+    needs_micromamba
+    lacks_other "$1" "micromamba create -y -p ~/.local/$2 -c conda-forge $3 && PATH=~/.local/$2/bin:\$PATH"
+}
+
+lacks_maven() {
+    archive=https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/3.10.3/apache-maven-3.10.3-bin.tar.gz
+    lacks_other "Maven 3.10" "mkdir -p ~/.local && curl -fsSL $archive | tar -xz -C ~/.local && PATH=~/.local/apache-maven-3.10.3/bin:\$PATH"
+}
+
 # is_at_least VERSION COMMAND...: succeeds if the first version that the command prints is high enough.
 is_at_least() {
     least=$1
@@ -30,7 +47,7 @@ is_at_least() {
 builds_for_wasi() {
     for target in wasm32-wasip1 wasm32-wasi; do
         printf '#include <stdio.h>\nint main(void) { return 0; }\n' |
-            "$1" --target="$target" -x c -o "$tools/clang-probe.wasm" - 2>/dev/null && return 0
+            "$1" --target="$target" -std=c23 -x c -o "$tools/clang-probe.wasm" - 2>/dev/null && return 0
     done
     return 1
 }
@@ -50,10 +67,10 @@ check() {
     fi
     [ "$1" != build ] || return 0
 
-    is_at_least 17 javac --version || lacks "a JDK from version 17 on" default-jdk-headless
-    have mvn || lacks Maven maven
+    is_at_least 25 javac --version || lacks_forged "a JDK from version 25 on" jdk openjdk=25
+    is_at_least 3.10 mvn --batch-mode --version || lacks_maven
     if [ -z "$missing" ]; then
-        is_at_least 17 java --version || lacks_other "Java 17 as the command java" "sudo update-alternatives --config java"
+        is_at_least 25 java --version || lacks_other "Java 25 as the command java" "sudo update-alternatives --config java"
         [ -z "${JAVA_HOME:-}" ] || [ -x "$JAVA_HOME/bin/java" ] || lacks_other "a JDK in JAVA_HOME" "unset JAVA_HOME"
     fi
     [ "$1" != kafka ] || return 0
@@ -67,15 +84,13 @@ check() {
     can_unpack haproxy haproxy || lacks "Debian's package lists"
     have curl || lacks curl curl
     have git || lacks git git
-    python3 -c 'import ensurepip' 2>/dev/null || lacks "Python with venv" python3 python3-venv
-    { have node && have npm; } || lacks Node nodejs npm
-    if ! builds_for_wasi "${CC:-clang}"; then
-        builds_for_wasi clang || lacks "clang for WASI" clang lld wasi-libc libclang-rt-dev-wasm32
-        [ "${CC:-clang}" = clang ] || lacks_other "support for WASI in CC=$CC" "unset CC"
-    fi
-    have micromamba || lacks_other micromamba 'curl -fsSL https://micro.mamba.pm/install.sh | bash && PATH="$HOME/.local/bin:$PATH"'
-    is_at_least 1.26 go version ||
-        lacks_other "Go 1.26" 'micromamba create -y -p "$HOME/.local/go" -c conda-forge go-nocgo=1.26 && PATH="$HOME/.local/go/bin:$PATH"'
+    builds_for_wasi clang-22 || lacks "clang 22 for WASI" clang-22 lld-22 wasi-libc libclang-rt-22-dev-wasm32
+    [ -z "${CC:-}" ] || builds_for_wasi "$CC" || lacks_other "support for C23 and WASI in CC=$CC" "unset CC"
+    needs_micromamba
+    python=$(cat "$workspace/.python-version")
+    "python$python" -c 'import ensurepip' 2>/dev/null || lacks_forged "Python $python with venv" python "python=$python"
+    { is_at_least 26 node --version && have npm; } || lacks_forged "Node.js 26" node nodejs=26
+    is_at_least 1.27 go version || lacks_forged "Go 1.27" go go-nocgo=1.27
 }
 
 check "$1"

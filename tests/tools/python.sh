@@ -6,15 +6,12 @@ requirements="$here/python/requirements.txt"
 if current python "$requirements" && "$tools/python/bin/python" -c 'import confluent_kafka, kafka, aiokafka, pytest' 2>/dev/null; then
     exit 0
 fi
-have python3 || apt_install python3 python3-venv || fail "python3 is not installed"
+# lz4 has no wheel for a later version.
+python=python$(cat "$workspace/.python-version")
+have "$python" || fail "$python is not installed"
 say "creating target/tools/python with the Kafka clients of requirements.txt"
 rm -rf "$tools/python"
-if ! limit 120 python3 -m venv "$tools/python" >"$tools/python.log" 2>&1; then
-    # Debian packages this module separately.
-    apt_install python3-venv || fail "python3 has no venv module"
-    rm -rf "$tools/python"
-    limit 120 python3 -m venv "$tools/python" >"$tools/python.log" 2>&1 || fail "see $tools/python.log"
-fi
+limit 120 "$python" -m venv "$tools/python" >"$tools/python.log" 2>&1 || fail "see $tools/python.log"
 if ! limit 600 "$tools/python/bin/pip" install --quiet --retries 2 --only-binary :all: --requirement "$requirements" \
     >"$tools/python.log" 2>&1; then
     tail -n 5 "$tools/python.log" >&2

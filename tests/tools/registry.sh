@@ -9,6 +9,7 @@ set -- "$here/registry.sh" "$here/registry/requirements.txt"
 ! current registry "$@" || exit 0
 have mvn || fail "Maven (mvn) is not installed"
 
+older_java 17
 say "downloading Apicurio Registry and the serializers of confluent-kafka (about 130 MB)"
 folder="$tools/registry"
 rm -rf "$folder"
@@ -22,7 +23,7 @@ cd "$folder"
         limit 600 python/bin/pip install --quiet --retries 2 --only-binary :all: --requirement "$2"
 } >"$folder.log" 2>&1 || fail "cannot install them, see $folder.log"
 
-java="java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port=\"\$1\""
+java="\"\$tools/java-17/bin/java\" -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port=\"\$1\""
 launcher apicurio "$java -Dh2.bindAddress=127.0.0.1 -jar \"\$tools/registry/apicurio-registry-app-$version-runner.jar\""
 launcher registry-python "\"\$tools/registry/python/bin/python\" -B"
 done_with registry "$@"

@@ -13,8 +13,8 @@ if [ $# = 0 ]; then
 fi
 
 release=$1
-# This version reads the JSON that rustdoc 1.95 writes.
-version=0.51.0
+# This version reads the JSON that rustdoc 1.100 writes.
+version=0.52.0
 checker="$tools/semver/bin/cargo-semver-checks"
 work="$workspace/target/semver"
 cargo=${CARGO:-cargo}

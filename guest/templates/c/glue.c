@@ -23,7 +23,7 @@ static struct block {
 } *blocks;
 
 static void *allocate(size_t size) {
-    void *memory = size <= PTRDIFF_MAX ? malloc(size) : NULL;
+    void *memory = size <= PTRDIFF_MAX ? malloc(size) : nullptr;
     if (!memory) {
         rule_string_t message;
         rule_string_set(&message, "out of memory");
@@ -51,7 +51,7 @@ static void free_scratch(void) {
 static const char *formatted(const char *format, va_list arguments) {
     va_list again;
     va_copy(again, arguments);
-    int length = vsnprintf(NULL, 0, format, again);
+    int length = vsnprintf(nullptr, 0, format, again);
     va_end(again);
     if (length < 0) return format;
     char *result = scratch((size_t)length + 1);
@@ -89,7 +89,7 @@ size_t utf8_length(struct bytes bytes) {
 
 // The bindings free everything that is returned to the host, except empty lists.
 static uint8_t *copy(struct bytes bytes) {
-    return bytes.length ? memcpy(allocate(bytes.length), bytes.data, bytes.length) : NULL;
+    return bytes.length ? memcpy(allocate(bytes.length), bytes.data, bytes.length) : nullptr;
 }
 
 // The host would trap on a string that is not UTF-8, so invalid bytes become question marks.
@@ -116,7 +116,7 @@ static struct bytes present(const uint8_t *data, size_t length) {
 }
 
 static struct bytes import_bytes(rule_option_list_u8_t bytes) {
-    return bytes.is_some ? present(bytes.val.ptr, bytes.val.len) : (struct bytes){NULL, 0};
+    return bytes.is_some ? present(bytes.val.ptr, bytes.val.len) : (struct bytes){nullptr, 0};
 }
 
 // The stand-in for WASI that `verbatim module build` adds fills this.
@@ -174,7 +174,7 @@ void panic_at(const char *file, int line, const char *message) {
 }
 
 // Replaces the function of the C library, whose message to stderr would be discarded.
-_Noreturn void __assert_fail(const char *condition, const char *file, int line, const char *function) {
+void __assert_fail(const char *condition, const char *file, int line, const char *function) {
     panic_at(file, line, text("assertion failed in %s: %s", function, condition));
 }
 
@@ -189,7 +189,7 @@ verdict verdict_refuse(const char *format, ...) {
 
 verdict verdict_change(struct record record) {
     size_t count = record.header_count;
-    EXPORTED(header_t) *headers = count ? allocate(count * sizeof *headers) : NULL;
+    EXPORTED(header_t) *headers = count ? allocate(count * sizeof *headers) : nullptr;
     for (size_t i = 0; i < count; i++) {
         headers[i].key = export_string(record.headers[i].key);
         headers[i].value = export_bytes(record.headers[i].value);
@@ -199,7 +199,7 @@ verdict verdict_change(struct record record) {
 }
 
 __attribute__((weak)) const char *configure(const struct setting *settings, size_t count) {
-    return count ? text("unknown key `%s`: this rule has no keys", settings[0].key) : NULL;
+    return count ? text("unknown key `%s`: this rule has no keys", settings[0].key) : nullptr;
 }
 
 void EXPORTED(describe)(EXPORTED(description_t) *description) {
@@ -223,9 +223,9 @@ bool EXPORTED(configure)(rule_list_tuple2_string_string_t *keys, rule_string_t *
     }
     free(settings);
 
-    const char *reason = NULL;
+    const char *reason = nullptr;
     count = keys->len;
-    settings = count ? allocate(count * sizeof *settings) : NULL;
+    settings = count ? allocate(count * sizeof *settings) : nullptr;
     for (size_t i = 0; i < count; i++) {
         rule_string_t key = keys->ptr[i].f0, value = keys->ptr[i].f1;
         settings[i] = (struct setting){import_string(key), import_string(value)};

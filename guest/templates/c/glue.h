@@ -9,7 +9,7 @@
 
 #define LIKE_PRINTF __attribute__((format(printf, 1, 2)))
 
-// Bytes without a final zero. `data` is NULL if they are absent, which differs from empty.
+// Bytes without a final zero. `data` is nullptr if they are absent, which differs from empty.
 struct bytes {
     const uint8_t *data;
     size_t length;
@@ -40,7 +40,7 @@ typedef exports_verbatim_produce_record_path_verdict_t verdict;
 verdict judge(struct record record, int64_t timestamp);
 
 // rule.c may define this function; otherwise all keys are refused. It replaces the whole configuration, and returns
-// NULL or the reason for refusing it. The settings are sorted, and valid until it is called again.
+// nullptr or the reason for refusing it. The settings are sorted, and valid until it is called again.
 const char *configure(const struct setting *settings, size_t count);
 
 // Verdicts own a copy of their arguments, so `judge` must return each one that it creates. Changing and dropping
@@ -55,9 +55,9 @@ void log_line(const char *format, ...) LIKE_PRINTF;
 
 // Logs a message with the file and line, and traps. A failed `assert` does the same.
 #define panic(...) panic_at(__FILE__, __LINE__, text(__VA_ARGS__))
-_Noreturn void panic_at(const char *file, int line, const char *message);
+[[noreturn]] void panic_at(const char *file, int line, const char *message);
 
-// Return memory that is freed when `judge` or `configure` has returned, never NULL.
+// Return memory that is freed when `judge` or `configure` has returned, never nullptr.
 void *scratch(size_t size);
 const char *text(const char *format, ...) LIKE_PRINTF;
 

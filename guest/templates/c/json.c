@@ -4,7 +4,7 @@ struct reader {
     const uint8_t *at, *end;
 };
 
-static const struct json invalid = {JSON_INVALID, {NULL, 0}};
+static const struct json invalid = {JSON_INVALID, {nullptr, 0}};
 
 static size_t remaining(const struct reader *reader) { return (size_t)(reader->end - reader->at); }
 

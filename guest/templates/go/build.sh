@@ -3,7 +3,7 @@
 set -eu
 cd "$(dirname "$0")"
 if ! command -v go >/dev/null; then
-    echo "go is not installed: install Go 1.25 or later" >&2
+    echo "go is not installed: install Go 1.27 or later" >&2
     exit 1
 fi
 GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -buildvcs=false -trimpath -ldflags=-w -o target/rule.wasm .

@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"strings"
 
-	contract "rule/generated/verbatim_produce_record_path"
-	_ "rule/generated/wit_exports"
+	_ "rule/generated/exports/wit_exports"
+	contract "rule/generated/imports/verbatim_produce_record_path"
 	"rule/internal/abi"
 	exports "rule/internal/export_verbatim_produce_record_path"
 	"rule/internal/host"

@@ -3,8 +3,8 @@
 set -eu
 cd "$(dirname "$0")"
 
-if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
-    echo "install Node.js 20 or later with npm" >&2
+if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; then
+    echo "install Node.js 26 or later with npm" >&2
     exit 1
 fi
 

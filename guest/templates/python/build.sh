@@ -3,16 +3,16 @@
 set -eu
 cd "$(dirname "$0")"
 
-version=0.25.1
+version=0.26.0
 tool=.venv/bin/componentize-py
 # The version of the interpreter that this version of componentize-py embeds.
-python=3.14
+python=3.15
 
 install() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --only-binary :all: "$@"; }
 
 if [ "$("$tool" --version 2>/dev/null)" != "componentize-py $version" ]; then
     if ! python3 -m venv --clear .venv >/dev/null 2>&1; then
-        echo "install Python 3.9 or later with its module venv (on Debian: python3-venv)" >&2
+        echo "install Python 3.15 or later with its module venv (on Debian: python3-venv)" >&2
         exit 1
     fi
     install "componentize-py==$version"

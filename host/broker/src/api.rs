@@ -171,6 +171,7 @@ async fn finish(host: Arc<Host>, access: Access, version: i16, request: Request)
 }
 
 /// Completes a change even if the client disconnects in the meantime.
+#[expect(clippy::result_large_err, reason = "the reply is returned at once")]
 async fn finished<T: Send + 'static>(change: impl Future<Output = T> + Send + 'static) -> Result<T, Reply> {
     let finished = tokio::spawn(change).await;
     finished.map_err(|error| Reply::Close { reason: format!("a change failed: {error}") })

@@ -141,7 +141,6 @@ impl Command {
 }
 
 /// Runs the command and returns its exit code.
-#[must_use]
 pub fn run() -> ExitCode {
     reuse_large_buffers();
     let matches = values::path::expand_arguments(Cli::command()).get_matches();

@@ -1,6 +1,5 @@
 //! Shows on stderr that a long check goes on: in place at a terminal, and otherwise in the log.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -53,7 +52,7 @@ pub(super) async fn beside<T>(work: impl Future<Output = T>, describe: impl Fn()
     }
 }
 
-async fn show(describe: impl Fn() -> Line) -> Infallible {
+async fn show(describe: impl Fn() -> Line) -> ! {
     let drawing = terminal::shows_messages().then(Drawing::of_messages);
     loop {
         if let Some(drawing) = &drawing {

@@ -11,7 +11,6 @@
 //! unless they use TLS, where the browser compares the name with the certificate.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -162,7 +161,7 @@ async fn answer(mut stream: TcpStream, protection: Protection, page: Page) -> st
         let page = page.clone();
         async move {
             let host = request.headers().get(HOST).filter(|_| checks_name);
-            Ok::<_, Infallible>(match host {
+            Ok::<_, !>(match host {
                 Some(host) if !is_local(host) => {
                     let text = "open this address as localhost or by its IP address: other names can belong to a website\n";
                     plain(StatusCode::MISDIRECTED_REQUEST, text)

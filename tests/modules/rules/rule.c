@@ -11,7 +11,7 @@ const char *configure(const struct setting *settings, size_t count) {
         if (strcmp(settings[i].key, "suffix") != 0) return text("unknown key `%s`", settings[i].key);
         suffix = bytes_of(settings[i].value);
     }
-    return count ? NULL : "the key `suffix` is required";
+    return count ? nullptr : "the key `suffix` is required";
 }
 
 verdict judge(struct record record, int64_t timestamp) {

@@ -73,7 +73,7 @@ fn impossible_names_stop_only_their_own_topics() -> anyhow::Result<()> {
     }
     let topics = pair.target.verbatim(&["topic", "list"], b"")?.success()?;
     ensure!(topics.trim() == "third", "the others go on: {topics}");
-    let (code, _) = verify(&pair, &clash).map_or((2, Value::Null), |found| found);
+    let (code, _) = verify(&pair, &clash).unwrap_or((2, Value::Null));
     ensure!(code == 2, "{code}");
 
     // A mirror does not continue the copy of a different topic.

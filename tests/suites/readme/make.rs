@@ -72,8 +72,9 @@ fn without_java_the_tests_fail_before_anything_is_compiled() -> anyhow::Result<(
     let mut make = Command::new(programs.path().join("make"));
     make.arg("test").env("PATH", programs.path()).env_remove("MAKEFLAGS").env_remove("CARGO");
     let output = run::run(make.current_dir(workspace()), b"")?;
-    let line = "\n    sudo apt-get update && sudo apt-get install -y default-jdk-headless maven\n";
-    ensure!(!output.status.success() && output.stderr.contains(line), "{output}");
+    let line = output.stderr.lines().find(|line| line.starts_with("    ")).unwrap_or_default();
+    let installs_both = line.contains("openjdk=25") && line.contains("apache-maven-3.10");
+    ensure!(!output.status.success() && installs_both, "{output}");
     ensure!(!output.stdout.contains("cargo"), "{output}");
     Ok(())
 }

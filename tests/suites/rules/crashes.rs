@@ -16,7 +16,7 @@ const FAILING: &str = r#"if (bytes_equal(record.value, "trap")) panic("cannot pa
 
 #[test]
 fn an_idempotent_producer_gets_a_final_error_and_continues() -> anyhow::Result<()> {
-    if tools::find("clang")?.is_none() {
+    if tools::find("clang-22")?.is_none() {
         return Ok(());
     }
     let families = tools::families(&["librdkafka", "Java", "franz-go"], |family| match family {
@@ -69,7 +69,7 @@ fn continues(host: &Host, program: &Tool, topic: &str, bad: &str) -> anyhow::Res
 
 #[test]
 fn a_shadow_run_with_failures_deploys_nothing_unless_it_is_forced() -> anyhow::Result<()> {
-    if tools::find("clang")?.is_none() {
+    if tools::find("clang-22")?.is_none() {
         return Ok(());
     }
     let folder = Folder::new()?;
@@ -114,7 +114,7 @@ fn a_shadow_run_with_failures_deploys_nothing_unless_it_is_forced() -> anyhow::R
 
 #[test]
 fn failures_on_made_up_records_or_like_the_module_in_service_need_no_force() -> anyhow::Result<()> {
-    if tools::find("clang")?.is_none() {
+    if tools::find("clang-22")?.is_none() {
         return Ok(());
     }
     let folder = Folder::new()?;

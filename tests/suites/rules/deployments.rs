@@ -35,7 +35,7 @@ fn topics_are_selected_as_by_a_mirror() -> anyhow::Result<()> {
 
 #[test]
 fn a_rule_that_changes_records_needs_topics_that_allow_it() -> anyhow::Result<()> {
-    if tools::find("clang")?.is_none() {
+    if tools::find("clang-22")?.is_none() {
         return Ok(());
     }
     let folder = Folder::new()?;

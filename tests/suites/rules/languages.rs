@@ -28,7 +28,7 @@ fn rust() -> anyhow::Result<()> {
 
 #[test]
 fn c() -> anyhow::Result<()> {
-    works("c", "clang", "rule.c")
+    works("c", "clang-22", "rule.c")
 }
 
 #[test]

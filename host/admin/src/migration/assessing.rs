@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -38,7 +37,7 @@ pub(super) async fn add(config: &MigrationConfig, plan: &mut Plan) {
 }
 
 /// Keeps the verdicts of the status current while the copies are made, which may take days.
-pub(super) async fn keep_assessing(migration: &Migration, plan: &Plan) -> Infallible {
+pub(super) async fn keep_assessing(migration: &Migration, plan: &Plan) -> ! {
     show(migration, plan, planned(plan).to_vec());
     loop {
         sleep(INTERVAL).await;

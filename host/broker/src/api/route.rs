@@ -37,6 +37,10 @@ struct Divided {
 }
 
 /// Answers a request about topics of other brokers. Returns the request if only this host can answer it.
+#[expect(
+    clippy::result_large_err,
+    reason = "most requests come back, so a box would cost each an allocation"
+)]
 pub(super) async fn admit(
     host: &Arc<Host>,
     cluster: &Arc<Cluster>,

@@ -4,7 +4,6 @@
 //! one. A thread that holds a group's lock may lock the table, but not the other way round.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -169,7 +168,7 @@ impl Coordinator {
 
     /// Calls a function with a group, which is created if necessary. No member can join in the meantime.
     pub(crate) fn alone<T>(&self, now: u64, id: &str, act: impl FnOnce(&mut Group) -> T) -> T {
-        let find = || Ok::<_, Infallible>(self.table.lock().find_or_add(now, id));
+        let find = || Ok::<_, !>(self.table.lock().find_or_add(now, id));
         let Ok(outcome) = self.on(find, act);
         outcome
     }
@@ -226,7 +225,7 @@ impl Coordinator {
         }
         let taken =
             |taken: usize| taken.checked_add(bytes).filter(|sum| bytes == 0 || *sum <= self.bounds.bytes_max);
-        while self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_err() {
+        while self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_err() {
             if !self.make_room() {
                 return Err(ErrorCode::GroupMaxSizeReached);
             }

@@ -46,9 +46,10 @@ pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
     if is_rule && !has_types {
         add_types(&mut core).context("cannot add the types of the contract")?;
     }
-    let mut encoder = ComponentEncoder::default().validate(true).module(&core)?;
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(&core)?;
     if imports_wasi {
-        encoder = encoder.adapter(WASI.0, &wat::parse_str(WASI.1)?)?;
+        encoder.adapter(WASI.0, &wat::parse_str(WASI.1)?)?;
     }
     encoder.encode()
 }
@@ -64,5 +65,6 @@ fn add_types(core: &mut Vec<u8>) -> anyhow::Result<()> {
         packages = vec![types.push_group(sources.parse().map_err(|(_, error)| anyhow::anyhow!("{error}"))?)?];
     }
     let world = types.select_world(&packages, Some("rule"))?;
-    embed_component_metadata(core, &types, world, StringEncoding::UTF8)
+    let shortens_versions = false;
+    embed_component_metadata(core, &types, world, StringEncoding::UTF8, shortens_versions)
 }

@@ -1,6 +1,5 @@
 //! A task that reads one partition: finds its position, follows it, and handles stops.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +70,7 @@ impl Task {
         }
     }
 
-    async fn read(&self, seek: Seek) -> Result<Infallible, End> {
+    async fn read(&self, seek: Seek) -> Result<!, End> {
         let mut trail = self.sought(seek).await?;
         let mut leader_epoch =
             self.cluster.partition(&self.partition, false).await.map_err(ReadErrorKind::from)?.leader_epoch;

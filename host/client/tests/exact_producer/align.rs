@@ -1,7 +1,5 @@
 //! Tests that the largest common end of any two histories with a common beginning is found.
 
-use std::convert::Infallible;
-
 use proptest::prelude::*;
 use verbatim_client::exact_producer::{AlignError, Aligned, CopyState, EpochEnd, Histories, align};
 use verbatim_protocol::tag::EpochEntry;
@@ -54,14 +52,14 @@ struct Both {
 }
 
 impl Histories for Both {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn source_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, Infallible> {
+    async fn source_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, !> {
         self.questions += 1;
         Ok(self.source.response(epoch))
     }
 
-    async fn copy_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, Infallible> {
+    async fn copy_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, !> {
         self.questions += 1;
         Ok(self.copy.response(epoch))
     }

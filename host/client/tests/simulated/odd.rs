@@ -289,7 +289,7 @@ async fn codes_that_pass_are_waited_out_and_others_stop() {
         let brokers = ten().await;
         let left = Arc::new(AtomicUsize::new(times));
         brokers.bend(move |_, mut response| {
-            if left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
+            if left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
                 *only(&mut response) = only(&mut response).clone().with_error_code(code).with_records(None);
             }
             Some(response)

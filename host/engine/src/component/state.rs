@@ -1,7 +1,7 @@
 //! The data of a store, and the host functions that use it.
 
 use verbatim_contract::Callbacks as _;
-use wasmtime::{StoreContextMut, UpdateDeadline};
+use wasmtime::{StoreHookState, UpdateDeadline};
 
 use super::bindings::registry::verbatim::registry::schemas::{self, Missing};
 use super::bindings::verbatim::produce::{config, log, trace, types};
@@ -31,7 +31,7 @@ pub(super) struct State {
 
 impl State {
     /// Handles a tick during a running call.
-    pub(super) fn tick(mut store: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
+    pub(super) fn tick(mut store: StoreHookState<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
         let more = state.stage.as_ref().map_or(state.handed_over, Stage::handed_over);
         if state.deadline.tick(more) {

@@ -87,7 +87,7 @@ pub(crate) fn take(request: &mut Request, protected: &Protected) -> Option<Respo
     macro_rules! of_configs {
         ($request:ident, $module:ident, $response:ident) => {{
             let taken = refused(&mut $request.resources, |one| {
-                against_change(Some(&one.resource_name).filter(|_| one.resource_type == TOPIC)?)
+                against_change((one.resource_type == TOPIC).then_some(&one.resource_name)?)
             });
             let results = taken.map(|(one, (code, text))| {
                 $module::AlterConfigsResourceResponse::default()

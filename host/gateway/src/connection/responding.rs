@@ -220,7 +220,7 @@ impl<'a> Responder<'a> {
             && request.withheld.is_none()
             && !matches!(key, api::DESCRIBE_CONFIGS | api::DESCRIBE_QUORUM)
         {
-            let era = Some(request.eras.of_epochs("")).filter(|_| !request.eras.are_several());
+            let era = (!request.eras.are_several()).then_some(request.eras.of_epochs(""));
             let pieces = translated
                 .map(|shapes| FetchPieces::new(shapes, request.version, era, self.location(request)));
             return self.stream(request, length, pieces).await;

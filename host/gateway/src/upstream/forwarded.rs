@@ -1,7 +1,6 @@
 //! What the responding half of a connection must know about a forwarded request.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use crate::produce::detours::Detour;
 use crate::produce::{Enlarged, RefusedBatches, Sequences};
 
 /// Held by each unanswered change. While any exists, the connections to brokers stay open, even if the client has gone.
-pub(crate) type Unanswered = mpsc::Sender<Infallible>;
+pub(crate) type Unanswered = mpsc::Sender<!>;
 
 pub(crate) struct Forwarded<'a> {
     pub(crate) api: &'static Api,

@@ -4,7 +4,6 @@
 //! requests for its topics and groups wait as always, and the others get what it has said last.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,7 +67,7 @@ impl Probe {
     }
 
     /// Lists the topics over the connections of `other`, so that a large response delays no probe.
-    pub(crate) async fn run(&self, cluster: &Cluster, other: &Cluster) -> Infallible {
+    pub(crate) async fn run(&self, cluster: &Cluster, other: &Cluster) -> ! {
         tokio::select! {
             biased;
             never = self.keep_asking(cluster) => never,
@@ -76,7 +75,7 @@ impl Probe {
         }
     }
 
-    async fn keep_asking(&self, cluster: &Cluster) -> Infallible {
+    async fn keep_asking(&self, cluster: &Cluster) -> ! {
         let mut times = [Duration::ZERO; 2];
         loop {
             let begun = Instant::now();
@@ -104,7 +103,7 @@ impl Probe {
         }
     }
 
-    async fn keep_listing(&self, cluster: &Cluster) -> Infallible {
+    async fn keep_listing(&self, cluster: &Cluster) -> ! {
         loop {
             if let Ok(response) = metadata(cluster, None).await {
                 let named =

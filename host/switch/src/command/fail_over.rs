@@ -94,7 +94,7 @@ impl FailOver<'_> {
                         called.is_complete() || self.assurances.lost_records_max.is_some(),
                         called.refusal()
                     );
-                    let waves = Some(&placement).filter(|_| has_waves && route.stage < Stage::Promoting);
+                    let waves = (has_waves && route.stage < Stage::Promoting).then_some(&placement);
                     return self.switch(&route, waves, &called).await.map(Box::new).map(FailedOver::Switched);
                 }
                 self.resume(&route).await?;

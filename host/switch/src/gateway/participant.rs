@@ -16,7 +16,6 @@ mod registration;
 mod releasing;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -202,10 +201,10 @@ impl Participant {
     }
 
     /// Follows the route from cluster to cluster.
-    pub fn run<'a>(&'a self, apply_rules: &'a mut ApplyRules<'a>) -> BoxFuture<'a, Infallible> {
+    pub fn run<'a>(&'a self, apply_rules: &'a mut ApplyRules<'a>) -> BoxFuture<'a, !> {
         Box::pin(async {
             let (mut here, Some(mut there)) = (&self.first, self.second.as_ref()) else {
-                return self.serve(&self.first, None, apply_rules).await;
+                self.serve(&self.first, None, apply_rules).await
             };
             loop {
                 tokio::select! {
@@ -255,7 +254,7 @@ impl Participant {
         here: &Arc<ClusterLink>,
         other: Option<&Arc<ClusterLink>>,
         apply_rules: &mut ApplyRules<'_>,
-    ) -> Infallible {
+    ) -> ! {
         let there = other.map(AsRef::as_ref);
         *self.checked.lock() = None;
         *self.task_errors.lock() = TaskErrors::default();
@@ -280,7 +279,7 @@ impl Participant {
     }
 
     /// Follows the leader of the topic, and notices if someone deletes its records or lets them expire.
-    async fn keep_watching(&self, here: &ClusterLink) -> Infallible {
+    async fn keep_watching(&self, here: &ClusterLink) -> ! {
         loop {
             sleep(WATCH_INTERVAL).await;
             here.store.find_leader().await;
@@ -298,7 +297,7 @@ impl Participant {
     }
 
     /// Keeps the connection open over which the gateway registers at the target while its clients wait.
-    async fn keep_connecting(&self, there: Option<&ClusterLink>) -> Infallible {
+    async fn keep_connecting(&self, there: Option<&ClusterLink>) -> ! {
         loop {
             sleep(USUAL_INTERVAL).await;
             if let Some(there) = there.filter(|_| self.gate.stage() == Stage::Preparing) {
@@ -308,8 +307,8 @@ impl Participant {
     }
 
     /// Opens the connections of stand-ins before each hold.
-    async fn keep_seating(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
-        let Some(there) = there else { return std::future::pending().await };
+    async fn keep_seating(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> ! {
+        let Some(there) = there else { std::future::pending().await };
         loop {
             // The command reports a cluster that does not describe its groups.
             let seats = || {
@@ -325,7 +324,7 @@ impl Participant {
     }
 
     /// Ends each attempt that takes too long.
-    async fn limit_attempts(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
+    async fn limit_attempts(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> ! {
         let mut timed = None;
         let mut since = Instant::now();
         let mut is_logged = false;
@@ -376,7 +375,7 @@ impl Participant {
     }
 
     /// Moves the groups after each switch, and then keeps deleting what is outdated.
-    async fn follow_up_switches(&self) -> Infallible {
+    async fn follow_up_switches(&self) -> ! {
         loop {
             let eras = self.gate.eras();
             let id = self.id.simple().to_string();
@@ -406,7 +405,7 @@ impl Participant {
         }
     }
 
-    async fn keep_listing(&self, era: &Era) -> Infallible {
+    async fn keep_listing(&self, era: &Era) -> ! {
         loop {
             sleep(WATCH_INTERVAL).await;
             if era.number > 0

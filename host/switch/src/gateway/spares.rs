@@ -2,7 +2,6 @@
 //! clients need theirs at the end of the hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -108,7 +107,7 @@ impl<W: Wish> Spares<W> {
         }
     }
 
-    async fn keep_filling<'a>(&self, wishes: impl Fn() -> BoxFuture<'a, Vec<W>>) -> Infallible {
+    async fn keep_filling<'a>(&self, wishes: impl Fn() -> BoxFuture<'a, Vec<W>>) -> ! {
         loop {
             let begun = Instant::now();
             let wishes = wishes().await;

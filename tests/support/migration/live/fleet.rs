@@ -82,7 +82,7 @@ impl Application {
     pub fn longest_pause(&self, since: Instant) -> Duration {
         let mut last = BTreeMap::new();
         let pause =
-            |seen: &Seen| Some(seen.at - last.insert(seen.partition, seen.at)?).filter(|_| seen.at > since);
+            |seen: &Seen| (seen.at > since).then_some(seen.at - last.insert(seen.partition, seen.at)?);
         self.records.iter().filter_map(pause).max().unwrap_or_default()
     }
 }

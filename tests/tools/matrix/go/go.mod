@@ -1,7 +1,7 @@
 // The releases of the end of 2021. Sarama had another owner then.
 module verbatim.test/matrix
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/IBM/sarama v1.30.1

@@ -1,6 +1,6 @@
 module verbatim.test/matrix
 
-go 1.26.0
+go 1.27.0
 
 require github.com/IBM/sarama v1.38.1
 

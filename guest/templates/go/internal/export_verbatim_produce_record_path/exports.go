@@ -3,7 +3,7 @@
 package export_verbatim_produce_record_path
 
 import (
-	contract "rule/generated/verbatim_produce_record_path"
+	contract "rule/generated/imports/verbatim_produce_record_path"
 	"rule/internal/abi"
 )
 

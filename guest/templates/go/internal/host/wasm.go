@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unsafe"
 
-	trace "rule/generated/verbatim_produce_trace"
+	trace "rule/generated/imports/verbatim_produce_trace"
 )
 
 // observed is filled by the stand-in for WASI that `verbatim module build` adds.

@@ -56,7 +56,7 @@ impl<'a> Responder<'a> {
         };
         let all = outcomes(request.api, &pass.subject.names, response).into_iter();
         let own = all.filter_map(|outcome| without_rules(request.write(), outcome, self.has_refused));
-        let only = Some(&*pass.eras.rest).filter(|_| pass.eras.away.is_none());
+        let only = pass.eras.away.is_none().then_some(&*pass.eras.rest);
         noted.note(&request.application, request.api, &pass.eras, only, own);
     }
 }

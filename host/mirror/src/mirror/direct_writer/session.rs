@@ -3,7 +3,6 @@
 mod writing;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -95,7 +94,7 @@ impl<'a> Session<'a> {
         &mut self,
         compared: Instant,
         stream: &mut Option<PartitionStream>,
-    ) -> Result<Infallible, SessionEnd> {
+    ) -> Result<!, SessionEnd> {
         let task = self.task;
         let writer = &mut self.writer;
         writer.seen(self.source.start, self.source.end);
@@ -185,7 +184,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    async fn complete(&mut self) -> Result<Infallible, SessionEnd> {
+    async fn complete(&mut self) -> Result<!, SessionEnd> {
         self.check_bounds().await?;
         if !self.writer.is_readable() {
             return Err(SessionEnd::Again);

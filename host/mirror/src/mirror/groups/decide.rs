@@ -279,7 +279,7 @@ impl OffsetFacts<'_> {
         if current.offset <= end {
             return Some((State::Copied, None, None, commit));
         }
-        let remedy = Some(WAIT).filter(|_| !matches!(self.reach, CommitLimit::Promoted(_)));
+        let remedy = (!matches!(self.reach, CommitLimit::Promoted(_))).then_some(WAIT);
         Some((State::Pending, Some(format!("the copy ends before it, at {end}")), remedy, commit))
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::{Request, Uri};
-use jsonwebtoken::DecodingKey;
-use jsonwebtoken::jwk::JwkSet;
+use jsonwebtoken::jwk::{Jwk, JwkSet};
+use jsonwebtoken::{DecodingKey, DecodingKeyKind};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use verbatim_protocol::files::{expand_home, read_text};
@@ -23,6 +23,8 @@ const SOON: Duration = Duration::from_secs(2);
 const ASKED_MIN: Duration = Duration::from_secs(10);
 /// The time within which the issuer must answer.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Shorter keys can be broken, and the library accepts them.
+const RSA_BITS_MIN: usize = 2_048;
 
 pub(super) struct IssuerKeys {
     source: Source,
@@ -110,7 +112,7 @@ impl IssuerKeys {
             Some(id) => set.find(id),
             None => set.keys.first().filter(|_| set.keys.len() == 1),
         };
-        Some(DecodingKey::from_jwk(found?).map_err(|error| error.to_string().into()))
+        Some(trusted(found?).map_err(Denial::from))
     }
 
     async fn refresh(&self) {
@@ -140,5 +142,41 @@ impl IssuerKeys {
             }
         };
         serde_json::from_slice(&text).map_err(|error| format!("{URL} is no set of JSON web keys: {error}"))
+    }
+}
+
+fn trusted(key: &Jwk) -> Result<DecodingKey, String> {
+    let key = DecodingKey::from_jwk(key).map_err(|error| error.to_string())?;
+    if let DecodingKeyKind::RsaModulusExponent { n: modulus, .. } = key.kind() {
+        let bits = 8 * modulus.iter().skip_while(|&&byte| byte == 0).count();
+        if bits < RSA_BITS_MIN {
+            return Err(format!(
+                "its token is signed with an RSA key of {bits} bits: the issuer needs one of at least {RSA_BITS_MIN}"
+            ));
+        }
+    }
+    Ok(key)
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+
+    use super::*;
+
+    #[test]
+    fn short_rsa_keys_are_refused() {
+        for (zeros, bytes, is_trusted) in
+            [(0, 128, false), (128, 128, false), (0, 256, true), (1, 256, true), (0, 512, true)]
+        {
+            let modulus = BASE64_URL_SAFE_NO_PAD.encode([vec![0; zeros], vec![0xff; bytes]].concat());
+            let key = serde_json::json!({ "kty": "RSA", "n": modulus, "e": "AQAB" });
+            assert_eq!(
+                trusted(&serde_json::from_value(key).unwrap()).is_ok(),
+                is_trusted,
+                "{zeros} + {bytes}"
+            );
+        }
     }
 }

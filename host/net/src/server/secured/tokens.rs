@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jsonwebtoken::crypto::rust_crypto;
 use jsonwebtoken::{Algorithm, Validation};
 use serde_json::{Map, Value};
 
@@ -35,6 +36,8 @@ pub(super) struct Valid {
 
 impl Tokens {
     pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
+        // The library would panic in a program that also enables its other provider, and installs neither.
+        let _ = rust_crypto::DEFAULT_PROVIDER.install_default();
         let keys = Arc::new(IssuerKeys::new(properties)?);
         let audience = properties.text(&[AUDIENCE]).unwrap_or_default().split(',').map(str::trim);
         let skew_seconds = properties.text(&[SKEW]).unwrap_or("30").parse();

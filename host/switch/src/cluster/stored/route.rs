@@ -61,7 +61,7 @@ impl ClusterLink {
         let cluster = self.address();
         let step = next.step;
         // The step that ends a switch has forgotten its attempt.
-        let ended = Some(&last.attempt.id).filter(|_| last.stage == Stage::Promoting);
+        let ended = (last.stage == Stage::Promoting).then_some(&last.attempt.id);
         let attempt = Some(&next.attempt.id).filter(|id| !id.is_empty()).or(ended);
         // A preparation repeats its stage every few seconds.
         let is_repeated =

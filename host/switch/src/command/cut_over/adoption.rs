@@ -1,7 +1,6 @@
 //! Gives each transactional id a producer at the target, and hands over the idle ones before the hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -110,7 +109,7 @@ impl CutOver {
         self.own_route().await.map(drop)
     }
 
-    async fn keep_confirming(&self, confirmed: &Mutex<Instant>, count: usize) -> anyhow::Result<Infallible> {
+    async fn keep_confirming(&self, confirmed: &Mutex<Instant>, count: usize) -> anyhow::Result<!> {
         for look in 1_u32.. {
             sleep(LOOK_INTERVAL).await;
             let begun = Instant::now();

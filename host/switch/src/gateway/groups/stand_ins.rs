@@ -2,7 +2,6 @@
 //! member's partitions. The clients see no rebalance.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -120,7 +119,7 @@ impl<'a> StandIn<'a> {
     }
 
     /// Takes part in each rebalance. The coordinator answers at once while there is none.
-    async fn keep_joining(&mut self) -> anyhow::Result<Infallible> {
+    async fn keep_joining(&mut self) -> anyhow::Result<!> {
         loop {
             self.join().await?;
             sleep(PAUSE).await;

@@ -1,6 +1,5 @@
 //! The tasks of a gateway while both clusters own something.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -21,7 +20,7 @@ use crate::timings::timings;
 const INTERVAL: Duration = Duration::from_secs(3);
 
 impl Participant {
-    pub(super) async fn keep_completing_placeholders(&self) -> Infallible {
+    pub(super) async fn keep_completing_placeholders(&self) -> ! {
         loop {
             let eras = self.gate.eras();
             if self.gate.has_lease() && self.gate.stage() < Stage::Draining {
@@ -68,7 +67,7 @@ impl Participant {
         home.store.write(&without_marks(&abandoned)).await
     }
 
-    pub(super) async fn keep_saving_commits(&self) -> Infallible {
+    pub(super) async fn keep_saving_commits(&self) -> ! {
         loop {
             sleep(timings().saving_interval).await;
             if self.gate.has_lease() && self.gate.stage() < Stage::Draining {

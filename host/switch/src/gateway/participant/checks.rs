@@ -1,7 +1,6 @@
 //! Finds out in advance whether the other cluster would accept a gateway and its clients.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -46,11 +45,11 @@ struct Found {
 }
 
 impl Participant {
-    pub(super) async fn keep_checking(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
+    pub(super) async fn keep_checking(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> ! {
         let Some(there) = there else {
             *self.checked.lock() =
                 Some(Checked { problems: vec![self.without_target(here)], ..Checked::default() });
-            return std::future::pending().await;
+            std::future::pending().await
         };
         let mut last = None;
         let mut due = Instant::now();
@@ -100,7 +99,7 @@ impl Participant {
 async fn check(asking: &Asking<'_>, route: &Route, mut logins: Vec<Login>) -> anyhow::Result<Found> {
     let Asking { here, there, .. } = *asking;
     // The copies and their ACLs exist only by the time of an attempt.
-    let attempt = Some(&route.attempt).filter(|_| route.stage == Stage::Preparing);
+    let attempt = (route.stage == Stage::Preparing).then_some(&route.attempt);
     ensure!(
         attempt.is_none_or(|attempt| attempt.moving_set.is_everyone() || attempt.moving_set.is_by_owner()),
         "the command runs an earlier release, whose waves it does not serve; upgrade the command"

@@ -1,6 +1,5 @@
 //! Reads the topic of the gateways, applies its route and its rules, and renews the lease.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -41,7 +40,7 @@ pub(super) struct Following<'a, 'b> {
 }
 
 impl Following<'_, '_> {
-    pub(super) async fn run(mut self) -> Infallible {
+    pub(super) async fn run(mut self) -> ! {
         let gate = &self.own.gate;
         // At a switch, the read that has shown the arrival serves as the first one.
         let mut read_since = self.here.store.content().as_of.filter(|_| self.own.has_served.load(Relaxed));

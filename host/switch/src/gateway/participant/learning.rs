@@ -1,7 +1,6 @@
 //! Reads end offsets from the cluster, to replace those that a stopped gateway had kept only in memory.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ const RETRY: Duration = Duration::from_secs(30);
 
 impl Participant {
     /// Learns the ends of the topics in use at the start, and whenever another gateway has gone. Only a fail-over needs them.
-    pub(super) async fn keep_learning_ends(&self) -> Infallible {
+    pub(super) async fn keep_learning_ends(&self) -> ! {
         let mut known: Option<BTreeSet<String>> = None;
         while self.second.is_some() {
             sleep(WATCH_INTERVAL).await;

@@ -1,7 +1,6 @@
 //! Prepares for the loss of the cluster in use, and keeps one that was given up from being served again.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -31,8 +30,8 @@ const OUTDATED_REMAIN: &str = "the reports of an outage that has ended are not d
 const UNSTORED: &str = "the offsets that clients know are not stored at the other cluster yet";
 
 impl Participant {
-    pub(super) async fn keep_guarding(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> Infallible {
-        let Some(there) = there else { return std::future::pending().await };
+    pub(super) async fn keep_guarding(&self, here: &ClusterLink, there: Option<&ClusterLink>) -> ! {
+        let Some(there) = there else { std::future::pending().await };
         let mut stored = None;
         loop {
             sleep(WATCH_INTERVAL).await;

@@ -3,8 +3,6 @@
 //! A registration is two records in one batch, one for deployments and one for switches. The keys include the revision
 //! or step, so a command that deletes a silent gateway's registration cannot delete a newer one.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -70,7 +68,7 @@ impl Participant {
         &self,
         here: &ClusterLink,
         mut due: watch::Receiver<Option<Registration>>,
-    ) -> Infallible {
+    ) -> ! {
         while due.changed().await.is_ok() {
             let Some(registration) = due.borrow_and_update().clone() else { continue };
             let was_stored = registration.is_stored(here);

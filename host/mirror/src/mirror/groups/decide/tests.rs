@@ -39,7 +39,7 @@ fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: Commit
     let facts = Facts { group: "g", is_requested: true, source, target, receipts, copies: &copies };
     let decision = facts.decide(&mut memory, Duration::MAX).unwrap();
     let change = |row: &Row| match row.action.as_ref()? {
-        Action::Commit(commit) => Some(commit.offset).filter(|_| commit.partition.topic == "copy"),
+        Action::Commit(commit) => (commit.partition.topic == "copy").then_some(commit.offset),
         Action::Delete(_) => Some(-1),
         Action::Adopt(_) => None,
     };

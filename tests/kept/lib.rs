@@ -1,0 +1,7 @@
+//! Compiles and runs the programs of earlier releases with today's libraries.
+
+#[cfg(doctest)]
+mod programs;
+
+// Only the documentation tests use it.
+use verbatim_engine as _;
