@@ -74,8 +74,12 @@ def layer(program):
     files.add("licenses/LICENSE", (SOURCE / "LICENSE").read_bytes())
     files.add("licenses/THIRD-PARTY-LICENSES", third_party().encode())
     files.add("verbatim", program.contents, mode=0o755)
-    for library in program.libraries():
-        files.add(str(library)[1:], library.read_bytes(), mode=0o755)
+    libraries = program.libraries()
+    # The image has no cache for the loader, which therefore looks only in its default folders.
+    folder = next(library.parent for library in libraries if library.name == "libc.so.6")
+    for library in libraries:
+        path = library if library.name.startswith("ld-linux") else folder / library.name
+        files.add(str(path)[1:], library.read_bytes(), mode=0o755)
     files.add("licenses/GLIBC", GLIBC_LICENSE.read_bytes())
     return files.bytes()
 
