@@ -111,7 +111,7 @@
 //! includes the start of an instance ([`Failure::Deadline`]), but not the time in which the host decompresses and
 //! compresses records, nor a few stalls of the machine. Rules and unoptimized builds get more ([`Budgets`]). Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
 //! [`Limits`] restrict memory, tables and the data returned by one call. **Stack:** modules are compiled and run on a stack
-//! of the engine, of which they may use 512 KiB, so the size of the calling thread's stack does not matter. **Logging:** a module may write
+//! of the engine, of which they may use 4 MiB, so the size of the calling thread's stack does not matter. **Logging:** a module may write
 //! [`MAX_TRACE_LINES`] lines of [`MAX_TRACE_LEN`] bytes at once, and ten lines a second. If a module fails,
 //! only its own store is discarded. The partition is returned unchanged, and the next call gets a new
 //! instance. [`Poison`] counts the requests on which a module fails, so that invalid data cannot block a

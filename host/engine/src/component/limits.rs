@@ -133,6 +133,8 @@ pub(super) fn config(limits: Limits) -> Config {
     let mut config = Config::new();
     config.epoch_interruption(true);
     config.max_wasm_stack(MODULE_STACK_LEN);
+    // No such stack is ever made, but wasmtime refuses a smaller one.
+    config.async_stack_size(MODULE_STACK_LEN);
     // Enabled by default, and makes a call two to three times as expensive.
     config.concurrency_support(false);
     let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);

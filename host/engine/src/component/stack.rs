@@ -9,10 +9,10 @@ use corosensei::stack::DefaultStack;
 
 use crate::Failure;
 
-/// A module's share of the stack, in bytes.
-pub(super) const MODULE_STACK_LEN: usize = 512 << 10;
+/// A module's share of the stack, in bytes. Go's parser for JSON recurses through 10,000 levels before it refuses a value.
+pub(super) const MODULE_STACK_LEN: usize = 4 << 20;
 /// The rest is for the compiler and for callbacks, which get about as much as a main thread. Only touched pages take memory.
-const STACK_LEN: usize = 8 << 20;
+const STACK_LEN: usize = MODULE_STACK_LEN + (8 << 20);
 
 thread_local! {
     /// The stacks that this thread is not using. It has several only if a callback has called another module.

@@ -10,7 +10,7 @@ use verbatim_policy::ExactMirroring;
 
 use crate::support::{batch, engine, exact, hostile, run, tagged};
 
-/// Runs a test in threads whose stacks are smaller than a module's share, and in an ordinary one.
+/// Runs a test in threads whose stacks are smaller than a module's share. The last is that of an ordinary thread.
 fn on_small_threads(test: impl Fn() + Sync) {
     for kib in [64, 128, 512, 2048] {
         std::thread::scope(|scope| {
