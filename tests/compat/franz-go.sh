@@ -10,6 +10,8 @@ sum=h1:jcKpJq+Vr1yKHyng0neftDKT09DN8wQLmm+CCbVVU4w=
 suite="$tools/franz-go"
 # This test stops reading after two topics, even if one of them is __consumer_offsets, and then misses one of its own.
 correction='/^func Test848RegexBrokerResolves/,/^}/s/if len(ft.Records()) > 0/& \&\& (producible || ft.Topic != internal)/'
+# These share their files with tests that use a broker, but use none themselves.
+without_broker='CursorAckDrainExpire|GuardSessionChangeAfterClose|MetadataErrReachesPolls|PreferredReplicaRecheckAfterFetch|RequestDialRetry'
 
 fetch() {
     [ "$(cat "$suite/version" 2>/dev/null)" != "$version $sum $correction" ] || return 0
@@ -29,7 +31,8 @@ fetch) fetch ;;
 list)
     cd "$suite/module/pkg/kgo"
     # Helper files contain no tests. Tests that use neither a helper's client nor a topic need no broker.
-    sed -n 's/^func \(Test[A-Za-z0-9_]*\)(.*/\1/p' $(grep -lE 'newTestClient\(|tmpTopic' ./*_test.go)
+    sed -n 's/^func \(Test[A-Za-z0-9_]*\)(.*/\1/p' $(grep -lE 'newTestClient\(|tmpTopic' ./*_test.go) |
+        grep -vxE "Test($without_broker)"
     ;;
 run)
     export KGO_SEEDS="$2" KGO_TEST_RF=1 KGO_TEST_RECORDS=5000 KGO_LOG_LEVEL=none

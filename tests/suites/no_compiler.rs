@@ -27,7 +27,7 @@ const WITH_RULES: (&str, &str) = ("CARGO_FEATURE_RULES", "1");
 #[test]
 fn modules_are_left_out_with_a_warning() -> anyhow::Result<()> {
     let folder = tempfile::Builder::new().prefix("verbatim-no-compiler-").tempdir()?;
-    let out = folder.path().join("target/debug/build/x/out");
+    let out = folder.path().join("target/debug/build/x/0/out");
     fs::create_dir_all(&out)?;
 
     // Create a workspace without tools, and a toolchain without the target.
@@ -95,7 +95,7 @@ fn build_as(
 ) -> anyhow::Result<run::Output> {
     let folder = tempfile::tempdir()?;
     let [out, rule, modules, cargo] = [
-        &format!("target/{profile}/build/x/out"),
+        &format!("target/{profile}/build/x/0/out"),
         "guest/bundled-rules",
         "target/guest/wasm32-unknown-unknown/guest",
         "cargo",
@@ -128,11 +128,9 @@ fn build_as(
 /// Returns the build script of `guest/artifact` that cargo built last.
 fn build_script() -> anyhow::Result<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(programs::profile_folder()?.join("build"))? {
-        let folder = entry?.path();
-        let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let script = folder.join("build-script-build");
-        if name.starts_with("verbatim-artifact-") && script.is_file() {
+    for entry in fs::read_dir(programs::profile_folder()?.join("build/verbatim-artifact"))? {
+        let script = entry?.path().join("out/build_script_build");
+        if script.is_file() {
             found.push((fs::metadata(&script)?.modified()?, script));
         }
     }

@@ -11,6 +11,8 @@ mkdir -p "$folder"
 install_python() {
     limit 300 "$tools/python/bin/pip" install --quiet --upgrade --only-binary :all: --target "$folder/old" \
         --requirement "$source/requirements.txt" || return
+    # The copy of six in kafka-python 2.0 does not work from Python 3.12 on.
+    cp "$folder/old/six.py" "$folder/old/kafka/vendor/six.py" || return
     cp "$source"/*.py "$folder/"
     python="\"\$tools/python/bin/python\""
     launcher reader-librdkafka "$python \"\$tools/readers/librdkafka.py\""

@@ -2,7 +2,7 @@
 
 use crate::runbooks::page::run_shell;
 use anyhow::ensure;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use std::fs;
 use std::path::{Path, PathBuf};
 use verbatim_tests::workspace;
@@ -21,6 +21,7 @@ impl Authority {
     pub(crate) fn create(folder: &Path) -> anyhow::Result<Self> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         params.distinguished_name.push(DnType::CommonName, "gateways");
         let made = Self {
             issuer: CertifiedIssuer::self_signed(params, KeyPair::generate()?)?,
@@ -35,8 +36,9 @@ impl Authority {
     /// Replaces the key, and then the certificate.
     pub(super) fn issue(&self, between: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
         let key = KeyPair::generate()?;
-        let certificate =
-            CertificateParams::new(vec![format!("*.{DOMAIN}")])?.signed_by(&key, &self.issuer)?;
+        let mut params = CertificateParams::new(vec![format!("*.{DOMAIN}")])?;
+        params.use_authority_key_identifier_extension = true;
+        let certificate = params.signed_by(&key, &self.issuer)?;
         fs::write(self.folder.join("tls.key"), key.serialize_pem())?;
         between()?;
         Ok(fs::write(self.folder.join("tls.crt"), certificate.pem())?)

@@ -5,7 +5,7 @@ use crate::host::free_address;
 use crate::run::run;
 use crate::tools;
 use anyhow::Context;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -171,6 +171,8 @@ fn settings(folder: &Path, [sasl_ssl, ssl, sasl]: [SocketAddr; 3]) -> String {
 pub fn make_authority(folder: &Path) -> anyhow::Result<()> {
     let mut authority = CertificateParams::new(Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // Python demands this usage, and the identifier of the authority's key below.
+    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     authority.distinguished_name.push(DnType::CommonName, "authority");
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
     let issue = |name: &str, params: CertificateParams| -> anyhow::Result<()> {
@@ -178,6 +180,7 @@ pub fn make_authority(folder: &Path) -> anyhow::Result<()> {
         let key = KeyPair::generate()?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
+        params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &authority)?;
         let text = format!("{}{}", key.serialize_pem(), certificate.pem());
         Ok(fs::write(folder.join(format!("{name}.pem")), text)?)

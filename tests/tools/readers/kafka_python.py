@@ -1,19 +1,17 @@
 """The reader with kafka-python, either 2.0 or a current version; see README.md."""
 
-import sys
 from contextlib import closing
-from importlib import import_module, metadata
+from importlib import metadata
 
+import kafka
 from queries import BOOTSTRAP, ISOLATION, Query, View, answer, attempts, record
 
 CONFIG = {"bootstrap_servers": BOOTSTRAP, "auto_offset_reset": "none", "fetch_max_wait_ms": 20}
 if metadata.version("kafka-python").startswith("2.0."):
-    # Its own copy of six does not work from Python 3.12 on, and Kafka 4 refuses its probes for the version.
-    sys.modules["kafka.vendor.six.moves"] = import_module("six.moves")
+    # Kafka 4 refuses its probes for the version.
     CONFIG["api_version"] = (2, 1, 0)
 else:
     CONFIG["isolation_level"] = ISOLATION
-kafka = import_module("kafka")
 
 
 def view(query: Query) -> View:
