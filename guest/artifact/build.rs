@@ -134,7 +134,7 @@ fn generate() -> Result<(), String> {
 
 /// Returns true if this build is only for the demo. Programs for users have another profile, and always get all modules.
 fn is_only_for_demo(out_dir: &Path) -> bool {
-    let is_quick = out_dir.ancestors().nth(3).is_some_and(|profile| profile.ends_with("quick"));
+    let is_quick = profile_dir(out_dir).is_some_and(|profile| profile.ends_with("quick"));
     let only_demo = is_quick && env::var_os(ONLY_DEMO).is_some();
     // A complete build also serves the demo, so only an incomplete one depends on the variable.
     if only_demo {
@@ -259,12 +259,13 @@ fn componentize(module: &Module, core: &[u8]) -> Result<Vec<u8>, String> {
         .map_err(|error| format!("the module {} does not become a component: {error:#}", module.package))
 }
 
+fn profile_dir(out_dir: &Path) -> Option<&Path> {
+    out_dir.ancestors().find(|path| path.ends_with("build"))?.parent()
+}
+
 /// Returns the outer build's target folder, which lies above `[<triple>/]<profile>/build`.
 fn target_dir(out_dir: &Path) -> Result<PathBuf, String> {
-    let profile = out_dir
-        .ancestors()
-        .find(|path| path.ends_with("build"))
-        .and_then(Path::parent)
+    let profile = profile_dir(out_dir)
         .ok_or_else(|| format!("OUT_DIR={} is not in a target folder", out_dir.display()))?;
     let triple = variable("TARGET")?;
     let above = profile.parent().unwrap_or(profile);
