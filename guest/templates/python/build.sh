@@ -3,10 +3,11 @@
 set -eu
 cd "$(dirname "$0")"
 
-version=0.26.0
+# The modules of 0.26 import componentize-py:init/types, which hosts do not offer.
+version=0.25.1
 tool=.venv/bin/componentize-py
 # The version of the interpreter that this version of componentize-py embeds.
-python=3.15
+python=3.14
 
 install() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --only-binary :all: "$@"; }
 

@@ -4,7 +4,7 @@ rule.py defines `judge(record, timestamp)`. It may define `configure(keys)`, whi
 returns None, or a message that refuses the keys.
 
 A rule has no files, clock or network. Import modules at the top of a file, because only the build can read
-them. componentize-py generates the modules `wit` and `componentize_py_types` from wit/.
+them. componentize-py generates the modules `wit_world` and `componentize_py_types` from wit/.
 """
 
 import importlib
@@ -21,10 +21,10 @@ from importlib.machinery import BuiltinImporter, FrozenImporter
 from typing import NoReturn, get_args
 
 from componentize_py_types import Err
-from wit.exports.verbatim import produce_v1
-from wit.exports.verbatim.produce_v1 import record_path
-from wit.exports.verbatim.produce_v1.record_path import Header, Record, Verdict
-from wit.imports.verbatim.produce_v1 import trace
+from wit_world import exports
+from wit_world.exports import record_path
+from wit_world.exports.record_path import Header, Record, Verdict
+from wit_world.imports import trace
 
 __all__ = ["Header", "Record", "Verdict", "accept", "change", "drop", "log", "parse_json", "refuse"]
 
@@ -160,8 +160,7 @@ class _RandomWarning:
 _RANDOM_WARNING = _RandomWarning()
 
 
-@record_path.guest
-class RecordPath(produce_v1.RecordPath):
+class RecordPath(exports.RecordPath):
     def describe(self) -> record_path.Description:
         return record_path.Description(_NAME, _VERSION)
 
