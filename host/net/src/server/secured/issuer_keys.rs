@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper::{Request, Uri};
 use jsonwebtoken::jwk::{Jwk, JwkSet};
-use jsonwebtoken::{DecodingKey, DecodingKeyKind};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use verbatim_protocol::files::{expand_home, read_text};
@@ -25,6 +25,8 @@ const ASKED_MIN: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Shorter keys can be broken, and the library accepts them.
 const RSA_BITS_MIN: usize = 2_048;
+/// The library panics at a shorter key.
+const ED25519_BYTES: usize = 32;
 
 pub(super) struct IssuerKeys {
     source: Source,
@@ -152,6 +154,14 @@ fn trusted(key: &Jwk) -> Result<DecodingKey, String> {
         if bits < RSA_BITS_MIN {
             return Err(format!(
                 "its token is signed with an RSA key of {bits} bits: the issuer needs one of at least {RSA_BITS_MIN}"
+            ));
+        }
+    }
+    if key.family() == AlgorithmFamily::Ed {
+        let bytes = key.try_get_as_bytes().map_or(0, <[u8]>::len);
+        if bytes != ED25519_BYTES {
+            return Err(format!(
+                "the issuer's Ed25519 key has {bytes} bytes instead of {ED25519_BYTES}: correct it at {URL}"
             ));
         }
     }
