@@ -31,8 +31,6 @@ use crate::reports::LogLimiter;
 const KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// The time in which clients that follow the metadata learn that a broker has left.
 const NOTICED_WITHIN: Duration = Duration::from_secs(3);
-/// The minimum time between two lines in the log about one server name.
-const NAME_INTERVAL: Duration = Duration::from_secs(60);
 const BACKLOG: u32 = 1_024;
 
 /// Takes the socket of each port. A simulation has none.
@@ -111,7 +109,7 @@ impl Brokers {
             listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
         let shift = i32::from(port) - i32::from(given.port());
         let has_any_ports = given.port() == 0;
-        let unknown_names = LogLimiter::new(NAME_INTERVAL);
+        let unknown_names = LogLimiter::for_server_names();
         Ok(Self {
             bootstrap,
             host,

@@ -10,7 +10,7 @@
 //! | `failures` | applications that fail because of a switch |
 //! | `upstream` | the connections of a client to brokers |
 //! | `produce` | judging batches, and the order and retries of a producer's batches |
-//! | `rules` | deploying modules, and the rules in force |
+//! | `rules` | deploying and loading modules, and the rules in force |
 //! | `logins` | the users' files, passwords and certificates, and the clients that were not let in |
 //! | `clients` | who is connected, with which library, and what each uses and needs |
 //! | `brokers` | the port or the host name of each broker |

@@ -4,5 +4,6 @@ pub(crate) mod deployments;
 pub(crate) mod follower;
 mod in_force;
 mod loader;
+mod watched;
 
 pub(crate) use self::in_force::Rules;

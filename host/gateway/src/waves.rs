@@ -2,7 +2,7 @@
 //!
 //! `connection::forwarding` makes the requests for it: `claiming` those for new names, and `joining` those to both clusters.
 
-pub(crate) mod internal_topics;
+pub(crate) mod coordinator_topics;
 pub(crate) mod misplaced;
 pub(crate) mod owners;
 mod probe;

@@ -66,7 +66,9 @@ pub use records::route::{Route, Stage, Summary};
 pub use records::usage::{Membership, Resource};
 pub use test_hooks::{ignores_suspensions, pause_point};
 pub use timings::timings;
-pub use verdicts::{Assessment, Concern, MEMBER_EPOCHS_FROM, Verdict, api_name, complete_from, learns_again};
+pub use verdicts::{
+    Assessment, Concern, MEMBER_EPOCHS_FROM, Verdict, api_name, complete_from, is_librdkafka, learns_again,
+};
 
 /// Names the first of these topics, groups or gateways.
 fn named(names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {

@@ -12,8 +12,8 @@ use std::mem::discriminant;
 use serde::{Deserialize, Serialize};
 use verbatim_protocol::ApiKey;
 
-pub use self::libraries::learns_again;
 use self::libraries::{Negotiation, negotiation};
+pub use self::libraries::{is_librdkafka, learns_again};
 pub use self::requests::{MEMBER_EPOCHS_FROM, api_name, complete_from};
 use crate::cluster::limits::Limits;
 use crate::records::demands::{Need, Seen};

@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
+use verbatim_switch::is_librdkafka;
 
 /// The time in which a client connects to another gateway. It waits for a second or two before it tries.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Parts of the names with which the library and its bindings introduce themselves.
-const NAMES: [&str; 3] = ["rdkafka", "confluent-kafka", "karafka"];
 
 /// Returns true if an ApiVersions request comes from that library.
 pub(crate) fn has_sent(request: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(request);
-    NAMES.iter().any(|name| text.contains(name))
+    is_librdkafka(&String::from_utf8_lossy(request))
 }
 
 /// At a shutdown, closes librdkafka's connections to one of the brokers later than all others.

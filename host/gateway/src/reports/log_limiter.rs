@@ -1,4 +1,4 @@
-//! Keeps clients from flooding the log.
+//! Decides how often a repeated warning is logged, so that clients cannot flood the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,17 @@ pub(crate) struct LogLimiter<K> {
 }
 
 impl<K: Ord> LogLimiter<K> {
-    pub(crate) fn new(interval: Duration) -> Self {
+    /// Limits the lines about each reason for which a topic's writes are refused.
+    pub(crate) fn for_refused_writes() -> Self {
+        Self::new(Duration::from_secs(10))
+    }
+
+    /// Limits the lines about each unknown server name that clients ask for.
+    pub(crate) fn for_server_names() -> Self {
+        Self::new(Duration::from_secs(60))
+    }
+
+    fn new(interval: Duration) -> Self {
         Self { interval, logged: Mutex::default() }
     }
 

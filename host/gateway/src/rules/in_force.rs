@@ -2,21 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
-use verbatim_modules::gateway::{Refusal, Selection, skip_watched};
+use verbatim_modules::gateway::{Refusal, Selection};
 use verbatim_modules::site::Properties;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_topics::patterns::Patterns;
 use verbatim_topics::properties::selects;
 
+use super::watched::skip_watched;
 use crate::clusters::table::{Missing, Table};
 use crate::reports::LogLimiter;
 
-/// The minimum time between two lines in the log about one reason of a topic's refusals.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Clients choose the names of topics, and so which patterns match together.
 const COMBINATIONS_MAX: usize = 2_048;
 
@@ -119,7 +117,7 @@ impl Topics {
 
 impl TopicRules {
     fn new(selection: Result<Selection, Refusal>) -> Arc<Self> {
-        Arc::new(Self { selection, logged: LogLimiter::new(LOG_INTERVAL) })
+        Arc::new(Self { selection, logged: LogLimiter::for_refused_writes() })
     }
 
     /// Logs a refusal, because some clients do not show its text.
@@ -143,7 +141,7 @@ mod tests {
     #[test]
     fn the_first_refusal_of_each_reason_is_logged() {
         let rules =
-            TopicRules { selection: Err(Refusal::retriable("")), logged: LogLimiter::new(LOG_INTERVAL) };
+            TopicRules { selection: Err(Refusal::retriable("")), logged: LogLimiter::for_refused_writes() };
         let due = ["record 1 has no id", "record 27 has no id", "record 1 is not JSON"];
         assert_eq!(due.map(|text| rules.is_due(&Refusal::retriable(text))), [true, false, true]);
         let many = (0..100).filter(|length| rules.is_due(&Refusal::retriable("x".repeat(*length))));

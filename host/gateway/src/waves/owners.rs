@@ -1,6 +1,7 @@
-//! Decides which cluster gets a name that is first used between two waves. Makes no request.
+//! Decides which cluster gets a topic, a group or a transactional id that is first used between two waves. Makes no request.
 
 use verbatim_protocol::ErrorCode;
+use verbatim_switch::{Resource, streams_group};
 
 use crate::messages::api;
 
@@ -11,6 +12,33 @@ pub(crate) enum Owner {
     Home,
     /// The cluster of the application.
     OfApplication,
+}
+
+/// What a new name goes with, unless it already exists in the cluster with the route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Companion<'a> {
+    /// The application that uses it.
+    Application,
+    /// The group of Kafka Streams whose internal topic it is.
+    Group(&'a str),
+    /// The transactional ids of the same program's other pods or checkpoints.
+    SimilarIds,
+}
+
+impl<'a> Companion<'a> {
+    /// Chooses the companion of a name. `has_moved` is true if a wave has moved the application that uses it.
+    pub(crate) fn of(
+        resource: Resource,
+        name: &'a str,
+        has_moved: bool,
+        is_group: impl Fn(&str) -> bool,
+    ) -> Self {
+        match resource {
+            Resource::Topic => streams_group(name, is_group).map_or(Self::Application, Self::Group),
+            Resource::TransactionalId if !has_moved => Self::SimilarIds,
+            _ => Self::Application,
+        }
+    }
 }
 
 /// A request that names new topics.
@@ -78,6 +106,23 @@ mod tests {
     const AUTO_CREATION: TopicUse = TopicUse { may_create: true, ..LOOK };
     const WRITE: TopicUse = TopicUse { key: 0, changes: true, ..LOOK };
     const CREATION: TopicUse = TopicUse { key: api::CREATE_TOPICS, may_create: true, ..WRITE };
+
+    #[test]
+    fn a_name_goes_with_its_application_unless_it_belongs_to_older_names() {
+        let changelog = "shop-totals-changelog";
+        let cases = [
+            (Resource::Topic, "orders", false, Companion::Application),
+            (Resource::Topic, changelog, false, Companion::Group("shop")),
+            (Resource::Topic, changelog, true, Companion::Group("shop")),
+            (Resource::Topic, "other-totals-changelog", true, Companion::Application),
+            (Resource::Group, changelog, false, Companion::Application),
+            (Resource::TransactionalId, "pod-7", false, Companion::SimilarIds),
+            (Resource::TransactionalId, "pod-7", true, Companion::Application),
+        ];
+        for case @ (resource, name, has_moved, expected) in cases {
+            assert_eq!(Companion::of(resource, name, has_moved, |id| id == "shop"), expected, "{case:?}");
+        }
+    }
 
     #[test]
     fn only_changes_and_the_looks_of_moved_applications_decide_about_topics() {

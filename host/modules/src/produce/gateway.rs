@@ -4,7 +4,6 @@
 
 mod pace;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,21 +11,20 @@ use verbatim_batch::{HEADER_LEN, Header, crc_matches, reseal};
 use verbatim_client::cluster::Partition;
 use verbatim_engine::contract::{Framing, Position, Request};
 use verbatim_engine::registry::Awaited;
-use verbatim_engine::watch::MODE_KEY;
 use verbatim_engine::{
     Call, Denied, Failure, Judge as _, Judged, Native, Placed, RefusedRecord, SlotJudge, fuse, refusal_code,
 };
 use verbatim_policy::ExactMirroring;
 use verbatim_protocol::ErrorCode;
 use verbatim_topics::TopicKeys;
-use verbatim_topics::properties::{DEFAULT_MODULE, module, rules};
+use verbatim_topics::properties::DEFAULT_MODULE;
 
 use self::pace::Pace;
 use super::other_cluster::{Pool, RemoteLog, Rules, printable};
 use crate::Modules;
 pub use crate::deployments::trial::DROPS;
 use crate::topic_configs::Properties;
-use crate::topic_configs::keys::{deselect, is_watched};
+pub use crate::topic_configs::keys::{deselect, is_watched};
 
 /// How often a batch is judged, each time by a new instance, before a failure is final.
 const ATTEMPTS: usize = 3;
@@ -50,35 +48,6 @@ impl Selection {
     pub fn keys(&self, topic: &str, modules: &Modules, (name, described): (&str, &str)) -> Option<TopicKeys> {
         self.0.topic_keys(topic, modules, (name, described))
     }
-}
-
-/// Lets a topic go on without the `missing` modules that only watch. `names` has the described name of each loaded module.
-pub fn skip_watched(
-    missing: &BTreeSet<String>,
-    names: &BTreeMap<String, String>,
-    properties: &mut Properties,
-) {
-    let (absent, present): (Vec<String>, Vec<String>) = rules(properties)
-        .chain([module(properties)])
-        .map(str::to_owned)
-        .partition(|name| missing.contains(name));
-    // Under a name of the operator's choice, a module's keys are known only as those that no other module has.
-    let mut watching = Vec::from_iter(
-        properties.keys().filter_map(|key| key.strip_suffix(MODE_KEY)?.strip_suffix('.')).map(str::to_owned),
-    );
-    watching.retain(|described| {
-        is_watched(properties, described)
-            && present.iter().all(|name| names.get(name).unwrap_or(name) != described)
-    });
-    let mut skipped = BTreeMap::from_iter(absent.iter().cloned().zip(watching.iter().cloned()));
-    if watching.len() != absent.len() {
-        skipped = absent
-            .into_iter()
-            .filter(|name| watching.contains(name))
-            .map(|name| (name.clone(), name))
-            .collect();
-    }
-    skipped.keys().for_each(|name| deselect(name, &skipped, properties));
 }
 
 /// Returns the id by which modules know a topic. A gateway only knows its name.
@@ -326,35 +295,5 @@ fn refusal(judge: &mut SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
             ),
             ..Refusal::new(ErrorCode::InvalidRecord, format!("{module} cannot judge the batch: {cause}"))
         },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_watched_modules_may_be_missing() {
-        let map = |text: &str| {
-            Properties::from_iter(
-                text.split(' ')
-                    .filter_map(|pair| pair.split_once('='))
-                    .map(|(key, value)| (key.into(), value.into())),
-            )
-        };
-        let both = "produce.rules=trial,strict suffix.verbatim.mode=watch suffix.suffix=! has-id.field=id";
-        for (missing, left) in [
-            ("trial", "produce.rules=strict has-id.field=id"),
-            ("strict", both),
-            ("trial,strict", both),
-            ("other", both),
-        ] {
-            let missing = BTreeSet::from_iter(missing.split(',').map(str::to_owned));
-            let mut names = map("trial=suffix strict=has-id");
-            let mut properties = map(both);
-            names.retain(|name, _| !missing.contains(name));
-            skip_watched(&missing, &names, &mut properties);
-            assert_eq!(properties, map(left), "{missing:?}");
-        }
     }
 }

@@ -80,7 +80,8 @@ impl Given {
     }
 }
 
-pub(crate) fn is_watched(properties: &Properties, described: &str) -> bool {
+/// Returns true if the module with this name in its description only watches a topic.
+pub fn is_watched(properties: &Properties, described: &str) -> bool {
     properties.get(&mode_key(described)).is_some_and(|mode| mode.trim() == WATCH)
 }
 
@@ -109,7 +110,7 @@ pub(crate) fn readable_paths<'a>(properties: &'a Properties, described: &str) ->
 }
 
 /// Takes a module off a topic, with its keys. `names` are the loaded modules.
-pub(crate) fn deselect(name: &str, names: &BTreeMap<String, String>, properties: &mut Properties) {
+pub fn deselect(name: &str, names: &BTreeMap<String, String>, properties: &mut Properties) {
     let others = rules(properties).filter(|rule| *rule != name).collect::<Vec<_>>().join(",");
     properties.remove(RULES);
     properties.extend((!others.is_empty()).then(|| (RULES.to_owned(), others)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 
-use crate::applications::{stem, streams_group};
+use crate::applications::stem;
 use crate::cluster::link::ClusterLink;
 use crate::gateway::era::Era;
 use crate::records::accesses::Operation;
@@ -66,20 +66,13 @@ impl Eras {
         self.numbered(self.placement.moved_set_of(application).map(|moved_set| moved_set.era))
     }
 
-    /// Returns the era for which an application claims a new name. The transactional id of a new pod or checkpoint goes
-    /// to the cluster of similar ids.
-    pub fn for_new(&self, application: &str, resource: Resource, name: &str) -> &Arc<Era> {
-        let own = self.placement.moved_set_of(application).map(|moved_set| moved_set.era);
-        let is_group = |id: &str| self.is_known(Resource::Group, id);
-        match resource {
-            Resource::Topic => {
-                streams_group(name, is_group).map_or(self.numbered(own), |id| self.of(Resource::Group, id))
-            }
-            Resource::TransactionalId if own.is_none() => {
-                self.numbered(self.families.get(&stem(name)).and_then(|owner| owner.as_ref()?.era))
-            }
-            _ => self.numbered(own),
-        }
+    pub fn has_moved(&self, application: &str) -> bool {
+        self.placement.moved_set_of(application).is_some()
+    }
+
+    /// Returns the era of the transactional ids that resemble this one, unless they are in both clusters.
+    pub fn of_similar_ids(&self, transactional_id: &str) -> &Arc<Era> {
+        self.numbered(self.families.get(&stem(transactional_id)).and_then(|owner| owner.as_ref()?.era))
     }
 
     /// Returns true if an application has used a transactional id within a week.

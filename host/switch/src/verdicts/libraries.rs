@@ -14,8 +14,8 @@ pub(super) enum Negotiation {
 
 const SCRAM_CORRECTED_IN: [u32; 3] = [2, 6, 1];
 const JAVA: &str = "apache-kafka-java";
-/// Parts of the names of libraries and their bindings.
-const PER_CONNECTION: [&str; 4] = [JAVA, "rdkafka", "confluent-kafka", "karafka"];
+/// Parts of the names with which librdkafka and its bindings introduce themselves.
+const LIBRDKAFKA: [&str; 3] = ["rdkafka", "confluent-kafka", "karafka"];
 /// The libraries that have changed: the name, the habit before a release, that release, and the habit since.
 const CHANGED: [(&str, Negotiation, [u32; 2], Negotiation); 3] = [
     // Earlier releases ask, but ignore the answer.
@@ -29,7 +29,7 @@ const CHANGED: [(&str, Negotiation, [u32; 2], Negotiation); 3] = [
 /// Judges a library by the name that ApiVersions has given on the connection.
 pub(super) fn negotiation(library: Option<&str>) -> Negotiation {
     let Some(library) = library else { return Negotiation::Never };
-    if PER_CONNECTION.iter().any(|name| library.contains(name)) {
+    if library.contains(JAVA) || is_librdkafka(library) {
         return Negotiation::PerConnection;
     }
     let (name, version) = library.split_once(' ').unwrap_or_default();
@@ -44,6 +44,10 @@ pub(super) fn negotiation(library: Option<&str>) -> Negotiation {
 /// Returns true if a library is known to learn other versions when its connection is closed.
 pub fn learns_again(library: Option<&str>) -> bool {
     negotiation(library) == Negotiation::PerConnection
+}
+
+pub fn is_librdkafka(library: &str) -> bool {
+    LIBRDKAFKA.iter().any(|name| library.contains(name))
 }
 
 pub(super) fn is_java(library: Option<&str>) -> bool {

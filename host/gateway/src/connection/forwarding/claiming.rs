@@ -14,7 +14,7 @@ use super::{Forwarder, upstream};
 use crate::reports::Problems;
 use crate::translation::FIND_COORDINATOR_VERSION;
 use crate::upstream::NO_LEASE;
-use crate::waves::owners::{self, Owner, TopicUse, Verdict};
+use crate::waves::owners::{self, Companion, Owner, TopicUse, Verdict};
 
 const REMEDY: &str = "Check that the gateway can read and write its own topic. Clients keep trying.";
 
@@ -72,7 +72,7 @@ impl Forwarder<'_> {
             may_create: ticket.may_create_topics,
             is_transactional: eras.is_transactional(&application),
         };
-        let wanted = |topic: &str| eras.for_new(&application, Resource::Topic, topic);
+        let wanted = |topic: &str| wanted_era(eras, &application, Resource::Topic, topic);
         topics.retain(|topic| request.concerns(topic, eras.is_away(wanted(topic))));
         let at_home = self.errors(&eras.rest, &topics).await?;
         let mut claims = Claims::new();
@@ -134,10 +134,20 @@ impl Forwarder<'_> {
         if owners::is_denied(found.error_code) {
             return Ok(None);
         }
-        let wanted = eras.for_new(&self.application, resource, name);
+        let wanted = wanted_era(eras, &self.application, resource, name);
         let stays = eras.is_away(wanted)
             && reported(&self.shared.problems, eras.rest.link.has_state_of(resource, name).await)?;
         Ok(Some(if stays { eras.rest.number } else { wanted.number }))
+    }
+}
+
+/// Returns the era of a new name's companion.
+fn wanted_era<'e>(eras: &'e Eras, application: &str, resource: Resource, name: &str) -> &'e Era {
+    let is_group = |id: &str| eras.is_known(Resource::Group, id);
+    match Companion::of(resource, name, eras.has_moved(application), is_group) {
+        Companion::Application => eras.of_application(application),
+        Companion::Group(id) => eras.of(Resource::Group, id),
+        Companion::SimilarIds => eras.of_similar_ids(name),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::failures::{Cause, Outcome, outcomes};
 use crate::messages::{api, field};
 use crate::translation::{leader_epochs, producers};
 use crate::upstream::forwarded::{Forwarded, Kind, Source, Write};
-use crate::waves::internal_topics;
+use crate::waves::coordinator_topics;
 
 impl<'a> Responder<'a> {
     pub(super) fn note(&mut self, request: &Forwarded<'a>, response: &Fields) {
@@ -37,7 +37,7 @@ impl<'a> Responder<'a> {
             _ if request.api.key == api::FETCH => {
                 self.fetched.note(usage, application, response);
                 if let Some(pass) = &request.pass {
-                    internal_topics::note_fetch(&shared.problems, application, pass);
+                    coordinator_topics::note_fetch(&shared.problems, application, pass);
                 }
             }
             _ => {}
