@@ -17,6 +17,7 @@ use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Inventory, Kind, Note, State};
 use verbatim_mirror::mirror::state::Snapshot;
 use verbatim_protocol::names::all_of;
+use verbatim_switch::Ignored as _;
 
 use super::clusters::{Client, Clusters};
 use super::config::MigrationConfig;
@@ -234,7 +235,11 @@ async fn add_tasks(
             all_of(&plan.other_groups)
         )
     }));
-    let fenced = fence::fenced(&clusters.source.cluster).await.ok();
+    let fenced = match fence::fenced(&clusters.source.cluster).await {
+        // The source has no authorizer, or hides its ACLs.
+        Err(error) if !error.is_temporary() => None,
+        read => read.ignored("the report does not mention the source's ACLs"),
+    };
     if fenced.is_some() && !config.mirror.acls && !config.is_back {
         tasks.push(format!("Check that the applications have ACLs at {to}: none were copied."));
     }
