@@ -11,7 +11,8 @@ use crate::record::Records;
 /// ```
 /// # use verbatim_batch::{BatchBuilder, NewRecord, first_difference};
 /// let batch = |second| BatchBuilder::new(40).record(NewRecord::new(0, 5)).record(NewRecord::new(2, 5).value(second));
-/// let (stored, received) = (batch(b"a").build().unwrap(), batch(b"b").build().unwrap());
+/// let stored = batch(b"a").build().unwrap();
+/// let received = batch(b"b").build().unwrap();
 /// assert_eq!(first_difference(&stored, &received), 42);
 /// ```
 pub fn first_difference(stored: &[u8], received: &[u8]) -> i64 {

@@ -65,7 +65,8 @@
 //! # let request = Request { has_tag: true, source_end: 101, source_epoch: 5, ..plain_request(0) };
 //! # let batch = BatchBuilder::new(100).leader_epoch(5).record(NewRecord::new(0, 1_700_000_000_000).value(b"hello"));
 //! # let records = bytes::Bytes::from(batch.build()?);
-//! # let (first_file, second_file) = (verbatim_artifact::exact_mirroring()?, verbatim_artifact::hostile()?);
+//! # let first_file = verbatim_artifact::exact_mirroring()?;
+//! # let second_file = verbatim_artifact::hostile()?;
 //!
 //! let engine = Engine::new(Limits::default())?;
 //! let slot = Slot::new("policy", Module::load(&engine, first_file)?);

@@ -9,7 +9,8 @@
 //! use verbatim_client::cluster::ClusterConfig;
 //! use verbatim_mirror::mirror::{Mirror, MirrorConfig};
 //!
-//! let (source, target) = (ClusterConfig::new(["127.0.0.1:9092"]), ClusterConfig::new(["127.0.0.1:9192"]));
+//! let source = ClusterConfig::new(["127.0.0.1:9092"]);
+//! let target = ClusterConfig::new(["127.0.0.1:9192"]);
 //! let mut config = MirrorConfig::new(source, target);
 //! config.topics = vec![regex::Regex::new("orders.*")?];
 //! config.once = true;
