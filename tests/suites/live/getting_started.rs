@@ -37,7 +37,7 @@ fn follow(Plain { gateway, clusters: [old, new], .. }: &Plain) -> anyhow::Result
         if command.contains("-G billing") {
             consumer = Some(Killed(shell(&format!("exec {command}"))?.stdout(printed.reopen()?).spawn()?));
             return Ok(true);
-        } else if command.starts_with("verbatim migrate") {
+        } else if command.starts_with("verbatim migrate") && !command.ends_with("--finish") {
             has_printed("0 {\"id\": 1}\n")?;
         }
         // The site has started it with the same options.

@@ -64,7 +64,7 @@ pub(super) struct MigrateOptions {
     /// Move only the wave with this number in the plan, or these applications; topic:NAME and group:NAME add a topic or a group; can be repeated; with --back, return these names, or this number and all later ones [default: all that remain; with --back, the latest wave]
     #[arg(long, requires = "live", value_name = "N|NAME,..")]
     wave: Vec<String>,
-    /// Deny writes at the source when the cut-over begins, by ACLs
+    /// Deny writes at the source by ACLs: when the cut-over begins, or with --live after the promotion
     #[arg(long)]
     fence: bool,
     /// Time for which nothing must reach a topic of the source [default: 1 to 10 seconds, depending on its producers]
