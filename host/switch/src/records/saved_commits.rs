@@ -38,7 +38,21 @@ pub(crate) fn parse(key: &str, value: &[u8]) -> Option<(String, Commits)> {
 
 #[cfg(test)]
 mod tests {
+    use verbatim_client::cluster::Partition;
+
     use super::*;
+
+    #[test]
+    fn the_offset_of_each_partition_is_saved() {
+        let offsets = [("a", 0, 5), ("b", 0, 6), ("a", 1, 7)].map(|(topic, index, offset)| GroupOffset {
+            partition: Partition { topic: topic.to_owned(), index },
+            offset,
+            leader_epoch: -1,
+            metadata: String::new(),
+        });
+        let expected = [("a".to_owned(), [(0, 5), (1, 7)].into()), ("b".to_owned(), [(0, 6)].into())];
+        assert_eq!(commits(offsets.into()), Commits::from(expected));
+    }
 
     #[test]
     fn only_an_answer_replaces_the_commits_of_a_group() -> serde_json::Result<()> {
