@@ -1,4 +1,7 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know.
+//!
+//! This folder changes the messages. What an id becomes is decided in `host/switch/src/gateway`: for producers in `producer_ids.rs`
+//! and `identities.rs`.
 
 pub(crate) mod aliases;
 mod commits;

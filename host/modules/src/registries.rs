@@ -1,6 +1,7 @@
 //! Fetches the schemas that rules ask for, on a thread of its own.
 //!
-//! - `api` has the requests of Confluent's API, and `cache`, `history` and `lists` what they have returned.
+//! - `api` has the requests of Confluent's API, and `cache`, `history` and `lists` what they have returned. An "unknown" counts
+//!   only if it is newer than the rule's question allows, which the engine sets in `component/rule.rs`.
 //! - `registry` decides when to ask, so that producers of wrong ids neither flood the registry nor delay others.
 //! - `saved` keeps schemas through a restart during an outage of the registry.
 
