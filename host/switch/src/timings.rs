@@ -1,7 +1,8 @@
 //! The durations for which gateways and commands wait for each other, or for a cluster that is silent.
 //!
 //! All processes of a migration must have the same ones: a command that waits for less than a gateway's lease loses
-//! records. So they are not configurable. Intervals of polling and limits of single requests stand beside their code.
+//! records. So they are not configurable. Intervals of polling, limits of single requests and waits that only one step
+//! has stand beside their code.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The time between two switches of an application.
+//! The time between two switches of an application, and how long its beginning counts as recent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

@@ -28,8 +28,6 @@ pub(crate) const CONSUMER: &str = "consumer";
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The time in which the members of a dissolved group join it again.
 pub const REJOINED_WITHIN: Duration = Duration::from_secs(5);
-/// The number of groups that one gateway rebuilds at a time. Each member takes a connection.
-const REBUILT_MAX: usize = 50;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -161,7 +159,7 @@ impl<'a> MovedGroup<'a> {
 
 /// Does the part of the gateway with this id, until all groups are settled.
 pub(crate) async fn settle_all(era: &Era, gateway: &str, seats: &Spares<Seat>) {
-    let turns = Semaphore::new(REBUILT_MAX);
+    let turns = Semaphore::new(rebuilding::REBUILT_MAX);
     let due = Vec::from_iter(era.unsettled().into_iter().map(|group| group.settle(gateway, &turns, seats)));
     let groups = join_all(due).await.len();
     if groups > 0 {

@@ -12,7 +12,8 @@ use crate::listed;
 use crate::records::report::Report;
 use crate::timings::timings;
 
-/// The time in which the commits that a gateway has forwarded before it has read a mark are answered.
+/// The time in which the commits that a gateway has forwarded before it has read a mark are answered. The command also gives
+/// up this long before its marks count as abandoned.
 const NOTICE: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);

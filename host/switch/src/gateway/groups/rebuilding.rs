@@ -1,4 +1,4 @@
-//! Lets one gateway at a time rebuild a classic group.
+//! Lets only one gateway rebuild each classic group, and limits how many groups it rebuilds at a time.
 
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use super::{MovedGroup, Seat, Settled, State, stand_ins};
 use crate::gateway::gate::only_while;
 use crate::gateway::spares::Spares;
 
+/// The number of groups that one gateway rebuilds at a time. Each member takes a connection.
+pub(super) const REBUILT_MAX: usize = 50;
 /// The ages at which a claim is renewed, at which its gateway stops, and at which another one takes over.
 const RENEWED: Duration = Duration::from_secs(2);
 const VALID: Duration = Duration::from_secs(8);
