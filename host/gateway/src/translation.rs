@@ -1,7 +1,9 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know.
 //!
-//! This folder changes the messages. What an id becomes is decided in `host/switch/src/gateway`: for producers in `producer_ids.rs`
-//! and `identities.rs`.
+//! This folder changes the messages. What the id of a producer or a member becomes is decided in `host/switch/src/gateway`: for producers
+//! in `producer_ids.rs` and `identities.rs`.
+//!
+//! This file sends a request to its coordinator. After a switch, it follows NOT_COORDINATOR in the client's place.
 
 pub(crate) mod aliases;
 mod commits;

@@ -1,4 +1,6 @@
 //! The ports and names of aliases. They exist only from the first wave on.
+//!
+//! Before that wave, it finds their obstacles: a port in use, a name that the certificate lacks, or a broker with an alias as its id.
 
 use std::net::SocketAddr;
 use std::time::Instant;

@@ -1,4 +1,6 @@
 //! Finds out which broker a new connection is meant for.
+//!
+//! If brokers have names, a client whose server name is missing or does not fit the pattern is served as at the bootstrap address.
 
 use std::net::IpAddr;
 use std::time::Duration;

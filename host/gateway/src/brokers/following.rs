@@ -1,4 +1,6 @@
 //! Gives each broker that a cluster names its port, and stores the ports for all gateways.
+//!
+//! It also shows a problem if the topic of the gateways has too few replicas for the number of brokers.
 
 use std::sync::Arc;
 use std::time::Duration;

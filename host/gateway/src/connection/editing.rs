@@ -1,4 +1,6 @@
 //! Decodes a broker's response, and encodes it again after a change.
+//!
+//! It adds the results for the topics that the broker has not seen, and converts a response to the client's version.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_net::server::relay::Closed;

@@ -1,4 +1,7 @@
 //! The half of a connection that reads the client's requests.
+//!
+//! It chooses the way of each request, and closes the connection for an API or a version that the gateway does not offer. At a switch, it
+//! repeats a waiting fetch at the next cluster.
 
 mod at_gate;
 mod claiming;

@@ -1,4 +1,7 @@
 //! The half of a connection that reads the broker's responses.
+//!
+//! It edits them and passes them on in order, and between waves removes the groups and transactions of the other cluster from lists.
+//! It closes the connection if a write with `acks=0` has failed, or if a change is answered after the lease has ended.
 
 mod noting;
 

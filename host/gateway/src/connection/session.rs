@@ -1,4 +1,6 @@
 //! Connects a client to the right brokers with the right logins, in whichever clusters it uses.
+//!
+//! It decides when another broker is the *substitute* for that of a port, and shows the logins that a cluster refuses on the status page.
 
 mod asking;
 mod booking;

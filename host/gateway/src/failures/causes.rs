@@ -1,4 +1,4 @@
-//! The errors with which an application can fail, and what each proves. Makes no request.
+//! The errors with which an application can fail, what each proves, and the reason and remedy that the operator reads. Makes no request.
 
 use verbatim_protocol::error::describe;
 use verbatim_protocol::{ErrorCode, messages};

@@ -1,4 +1,5 @@
-//! Decides with which login a client reaches the cluster. It is never that of the gateway.
+//! Reads and checks the users' files in `--logins`, and decides with which login a client reaches the cluster. It is never that of the
+//! gateway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,4 +1,6 @@
 //! Answers ApiVersions with what both the broker and the gateway offer.
+//!
+//! A gateway that can switch or has switched offers less, which `translation::offers` decides.
 
 use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_protocol::messages::api_versions_response::ApiVersion;

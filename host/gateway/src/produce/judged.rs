@@ -1,4 +1,6 @@
 //! Judges the batches of a request in turns, so that a large one does not keep a thread from other clients.
+//!
+//! It waits for the schemas that modules need, and refuses a batch whose changes would make the request grow too much.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! Presents the topics of the cluster to the `module` commands, and stores their changes for all gateways.
+//!
+//! It also refuses the modules and keys that a gateway cannot apply, such as those that drop records or need an exact topic.
 
 mod confirmation;
 mod releases;

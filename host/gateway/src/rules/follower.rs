@@ -1,4 +1,7 @@
 //! Keeps a gateway in line with the deployments.
+//!
+//! While a new version is compiled, the earlier rules stay in force as long as enough of the lease is left. A module that cannot be loaded
+//! is shown as a problem.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
-//! The rules in force.
+//! The rules in force: which modules judge each topic, by its own rules and by patterns.
+//!
+//! Writes to the topic of the gateways are refused, and those that need a module which is not loaded get a retriable error. Refused writes
+//! are logged here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Looks at the clusters of a gateway: at its start to find the route, and later to know the one that is not in use.
+//!
+//! It also keeps the copy of the rules at that cluster and the verdicts on the status page current, and shows a problem if it cannot use
+//! that cluster.
 
 use anyhow::{Context as _, anyhow, bail};
 use tokio::sync::watch;

@@ -1,4 +1,6 @@
 //! Translates between the ids of brokers and their aliases in messages.
+//!
+//! It also replaces the addresses of brokers in responses by those of the gateway, whether or not there are aliases.
 
 use bytes::Bytes;
 use verbatim_protocol::shape::fields::Fields;

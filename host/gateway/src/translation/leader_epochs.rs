@@ -3,6 +3,9 @@
 //! Clients ignore a leader with a lower epoch than they know, so each era raises the epochs of leaders. The epochs of
 //! records mean nothing at the other cluster, and are hidden. A consumer then never validates its position, during
 //! which it would leave it out of its commits.
+//!
+//! After a switch, it also answers OffsetForLeaderEpoch with no truncation, gives responses the topic ids that clients know, and removes
+//! the records from a late fetch response of the former cluster.
 
 use verbatim_batch::{OVERHEAD_LEN, Prefix};
 use verbatim_protocol::messages::FetchResponse;

@@ -1,4 +1,7 @@
-//! Translates the requests of members that have joined their group before a switch.
+//! Translates the requests of members that have joined their group before a switch, and answers their heartbeats while the group moves.
+//!
+//! With `group.protocol=consumer`, it shortens the interval of heartbeats during the move and shortly after it, and tells clients to join
+//! later. For all groups, it notes which ones are in use, and their members.
 
 use verbatim_protocol::messages::ConsumerGroupHeartbeatResponse;
 use verbatim_protocol::shape::consumer_groups::CONSUMER_GROUP_HEARTBEAT;

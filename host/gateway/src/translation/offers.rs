@@ -1,4 +1,7 @@
 //! Offers only what can be translated. The other cluster's versions matter to a client once it has moved.
+//!
+//! It lowers the feature `transaction.version` to the level of the other cluster. Share groups and streams groups cannot move: it notes
+//! their use, and no longer offers their heartbeats once the route has moved.
 
 use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_switch::{Location, MEMBER_EPOCHS_FROM, Usage, complete_from};

@@ -1,4 +1,7 @@
 //! Translates the producer ids in the requests to coordinators.
+//!
+//! It also refuses a producer that was fenced before a switch, and answers an EndTxn or InitProducerId that is repeated across a switch as
+//! the former coordinator would have.
 
 use tokio::time::timeout;
 use verbatim_protocol::shape::fields::Fields;

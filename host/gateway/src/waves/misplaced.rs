@@ -1,4 +1,6 @@
 //! Delays and reports the requests that no single cluster can serve between two waves.
+//!
+//! These are transactions that would span both clusters, and share consumers of a moved topic. Their connection is closed after a pause.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! The topics of both clusters between two waves. Gives each its placeholder, and knows the ids of both.
+//!
+//! It also tells whether a cluster is *silent*: it has not answered the last request for its topics.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,4 +1,6 @@
 //! The time between two switches of an application, and how long its beginning counts as recent.
+//!
+//! An era has the handover of its switch, and knows which partitions still have the leader that they got then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

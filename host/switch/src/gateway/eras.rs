@@ -1,4 +1,6 @@
 //! The eras that a gateway serves at the same time: that of the rest, and one for each moved set. Makes no request.
+//!
+//! Tells the era of each topic, group, transactional id and application, and thus its cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

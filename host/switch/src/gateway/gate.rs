@@ -1,4 +1,5 @@
-//! Decides when a gateway may forward a request, and to which cluster.
+//! Decides when a gateway may forward a request, and to which cluster. A switch holds the requests for all that moves, and delays new
+//! transactions before that. `host/gateway/src/connection/forwarding/at_gate.rs` limits the wait.
 //!
 //! A gateway forwards only while it has a lease. Each read of the topic renews the lease if it shows that the gateway's
 //! rules and route are current and registered. A command waits until each registered gateway confirms a change, or its

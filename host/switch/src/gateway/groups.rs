@@ -1,4 +1,5 @@
-//! Hands the groups that had members at a switch to their new coordinators. Until then, members keep their partitions.
+//! Hands the groups that had members at a switch to their new coordinators. The members of a classic group keep their partitions
+//! (`rebuilding`, `stand_ins`). Those with `group.protocol=consumer` give them up, and join again (`revoking`).
 
 mod rebuilding;
 mod removal;

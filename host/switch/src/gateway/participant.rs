@@ -1,4 +1,7 @@
 //! A gateway's part in the topic that it shares with the others, and in switches.
+//!
+//! Runs the tasks for that, and explains why a gateway has no lease. The tasks in this file end an attempt that exceeds its time limit,
+//! notice lost records or an unsafe cleanup policy of the topic, start the move of groups, and delete outdated records.
 
 mod arrival;
 mod asking;

@@ -1,4 +1,6 @@
 //! The topics that only the former cluster has. A second topic with such a name would split their records.
+//!
+//! This is only the list. `host/gateway/src/connection/forwarding/withholding.rs` keeps clients from creating them.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Lets a request wait at the gate, for a limited time, and until each of its names has an owner.
+//!
+//! After that time, the connection is closed. DeleteGroups and OffsetDelete also wait for the members of a group that has just moved.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! The topics of a connection's fetch session. Its requests name only those that have changed. Makes no request.
+//!
+//! It ends a session that may include a topic of the other cluster, so that the client does not keep fetching a placeholder.
 
 use std::collections::BTreeSet;
 

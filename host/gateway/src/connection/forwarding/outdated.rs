@@ -1,4 +1,5 @@
-//! Tells a client that cannot work with the versions of its new cluster from one that only has to learn them.
+//! Decides whether a request in a version that its cluster lacks counts as a failure of its application. It does not if the client only has
+//! to learn the versions again. `relearning` closes the connection.
 
 use verbatim_switch::Pass;
 

@@ -1,6 +1,9 @@
 //! Takes requests to the leaders of the new cluster while clients may still know those of the old one.
 //!
 //! Otherwise a switch would change most leaders at once, and clients without retries or idempotence would fail or reorder.
+//!
+//! Between waves, it also serves or turns away the requests that reach a broker of the wrong cluster. For a write with `acks=0`, it looks
+//! up the leaders if a switch or a substitute may have misled the client.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

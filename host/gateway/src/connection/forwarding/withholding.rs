@@ -1,4 +1,6 @@
 //! Keeps clients from changing the topic of the gateways, and from creating one that has stayed at the former cluster.
+//!
+//! Writes to the topic of the gateways are refused in `rules::in_force` instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 

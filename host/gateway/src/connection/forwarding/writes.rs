@@ -4,6 +4,8 @@
 //! 2. After a switch, producer ids are translated, and retries from before the switch are answered.
 //! 3. The rules judge the batches.
 //! 4. The rest goes to the leaders, as it has arrived if no step has changed it.
+//!
+//! A gateway that can switch or has switched forwards `acks=0` as `acks=1`, because a cut-over must know that the broker has the records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Decides from the routes of both clusters whether the clients have left one for the other. Makes no request.
+//!
+//! It also keeps a gateway with two clusters from serving one whose topic is blank, unless the other one confirms a first start.
 
 use anyhow::ensure;
 use verbatim_protocol::names::GATEWAYS_TOPIC;

@@ -1,4 +1,7 @@
 //! The tasks of a gateway while both clusters own something.
+//!
+//! They create and grow placeholders, restore the commits after an interrupted renewal, and save the commits of each cluster's groups at
+//! the other one for a fail-over.
 
 use std::time::Duration;
 

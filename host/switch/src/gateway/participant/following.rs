@@ -1,4 +1,6 @@
 //! Reads the topic of the gateways, applies its route and its rules, and renews the lease.
+//!
+//! It decides whether the lease is registered or provisional, and puts together the report that `registration` stores for commands.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

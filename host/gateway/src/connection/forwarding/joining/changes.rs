@@ -1,4 +1,6 @@
 //! The changes that concern both clusters: those of users, permissions and quotas, and those of topics with their placeholders.
+//!
+//! A change of the whole cluster's configs reaches only the cluster with the route, and is shown as a problem.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
