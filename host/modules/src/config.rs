@@ -1,4 +1,6 @@
 //! The settings with which modules are compiled, limited and stored.
+//!
+//! It creates the engine, which compiles modules at every start if their machine code cannot be kept.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Compiled modules by name, which provide a broker or a direct mirror with its judges. Each module can be swapped
 //! while it is in service.
+//!
+//! At the start, it restores the modules that were swapped in or deployed, with the rest of their period of automatic rollback.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,6 @@
 //! Names the application to which a client belongs: its login, or else its client id. Makes no request.
+//!
+//! It also finds the group of an internal topic of Kafka Streams, and what the transactional ids of one program have in common.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Collects the facts for the verdicts about applications.
+//! Collects the facts for the verdicts about applications: their needs, and what both clusters accept. `verdicts` judges them.
 
 use std::collections::BTreeSet;
 

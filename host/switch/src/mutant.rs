@@ -1,4 +1,5 @@
-//! Faults of gateways that the simulation of migrations must find. Without the feature `mutants`, they are compiled away.
+//! Faults of gateways and of the command that the simulation of migrations must find. Without the feature `mutants`, they are compiled
+//! away.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! The topics of a host.
+//! Makes a host the `Topics` and the `Site` of a deployment, by passing each call on to the broker's `ModuleUsage`.
 
 use std::collections::BTreeMap;
 

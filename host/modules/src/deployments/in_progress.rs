@@ -1,4 +1,6 @@
 //! A swap in progress, which ends early if its client disconnects or a rollback takes precedence.
+//!
+//! It runs the shadow period, and has its time limits. `swap::findings` judges the result.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

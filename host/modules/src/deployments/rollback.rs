@@ -1,4 +1,6 @@
-//! Returns to the module that was in service before, on this host or on all hosts of its cluster.
+//! Returns to the module that was in service before, on this host or on all hosts of its cluster, when an operator asks for it.
+//!
+//! Automatic rollbacks are decided in `verbatim_engine`.
 
 use verbatim_engine::{Module, NoRollback};
 use verbatim_topics::deployments::{Distribution, Previous};

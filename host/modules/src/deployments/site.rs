@@ -1,4 +1,6 @@
 //! The places to which modules are deployed: a host with the other hosts of its cluster, or the gateways of a cluster.
+//!
+//! It also has the levels that all of them need for patterns, for watching, and for version 1.1 of the registry's interface.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

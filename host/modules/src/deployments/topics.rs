@@ -1,4 +1,6 @@
-//! Checks a module against the topics that select it.
+//! Checks a module against the topics that select it, and against the module that it replaces.
+//!
+//! It also lists the topics and mirrors that a module judges, for the result of a command.
 
 use std::collections::BTreeMap;
 use std::fmt;

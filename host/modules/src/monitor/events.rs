@@ -1,4 +1,4 @@
-//! Events of modules that no operator caused. They are logged immediately, and stored by a separate thread, because
+//! Logs each change of the module in service, and the evidence for an automatic rollback. A separate thread stores such a rollback, because
 //! judging must not wait for the disk.
 
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Lets modules judge the batches of producers, before a gateway forwards them.
 //!
 //! A module sees an empty partition of a normal topic. Sequence numbers, transactions and the topic's own limits are left to the broker.
+//!
+//! It chooses the producer's error after a refusal or a failure. It judges a batch again if a module fails on it, and refuses one from
+//! which a module has dropped records.
 
 mod pace;
 

@@ -2,6 +2,8 @@
 //!
 //! A module sees a partition of a direct copy as one of an exact topic that accepts the batches at its end. The mirror
 //! itself finds out what the target has, so the module meets no stored batches, producers or earlier leader epochs.
+//!
+//! It decides whether a refusal or a failure is final, waits for missing schemas, and chooses the topic from which rules derive subjects.
 
 mod aborted;
 mod calls;

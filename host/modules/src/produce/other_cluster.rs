@@ -1,4 +1,6 @@
 //! The parts for judging batches that another cluster will store, which direct mirrors and gateways share.
+//!
+//! This file has their pool of judges, which runs at most one blocking task for each core.
 
 mod log;
 mod rules;

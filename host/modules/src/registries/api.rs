@@ -1,4 +1,7 @@
 //! The requests of Confluent's API. No part of a response chooses an address, or appears in an error.
+//!
+//! It tries each address of a registry, pauses after HTTP status 429, and words the remedies for HTTP errors. It follows contexts, aliases
+//! and references, within the limits for the size of a schema.
 
 mod access;
 mod versions;

@@ -1,4 +1,6 @@
-//! What a registry has answered, within a limit for memory. Makes no request.
+//! The schemas and unknown ids that a registry has answered, within a limit for memory. Makes no request.
+//!
+//! It decides at which age a schema is fetched again, and refuses formats other than Avro, Protobuf and JSON Schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,8 @@
 //! A question waits for its lane, which it shares only with similar ones. A "no" is asked again after a pause, because another server
 //! of the registry may lag. Only a few questions are repeated at once, and the others keep their lanes unless there is room for them
 //! to wait, so wrong ids limit their own rate.
+//!
+//! While the registry fails, it answers with old or saved schemas, and reports the problem in the log and for the status page.
 
 mod listing;
 

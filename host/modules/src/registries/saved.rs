@@ -1,4 +1,6 @@
-//! A file for each schema, which is read only while the registry does not answer. A missing or damaged one is ignored.
+//! A file for each schema and each list of ids or versions. A missing or damaged one is ignored.
+//!
+//! They serve while the registry does not answer. The saved versions of a subject are also the basis of its first listing after a restart.
 
 use std::fs;
 use std::path::{Path, PathBuf};

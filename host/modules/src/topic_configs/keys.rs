@@ -1,4 +1,6 @@
 //! The keys of modules whose meaning the commands know: modes and masks.
+//!
+//! It turns `--watch`, `--mask` and `--unmask` into these keys, and takes a module off a topic's configs together with its keys.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! The connections to one of the two clusters.
+//! The connections to one of the two clusters, with the time limit of a request, and the wording of their errors.
+//!
+//! It also reads the cluster's id, and the start and end offsets of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

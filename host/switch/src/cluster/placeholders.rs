@@ -1,5 +1,7 @@
 //! A coordinator accepts commits only for topics of its own cluster. So between waves, each topic has a *placeholder* in the cluster that
 //! does not own it: a copy, the topic as it was before its move, or an empty one. No client reads it.
+//!
+//! This file creates and grows placeholders, chooses their configs, and deletes the empty ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -20,6 +20,7 @@
 //! | `claim/KIND/NAME/1/TRY` | the register with the era of a name that was first used between two waves |
 //! | `owner/TOPIC/1/TRY` | the register in which release 0.5.0 has the cluster of such a topic |
 //! | `placeholder/TOPIC` | the sign that a gateway has created this topic as an empty placeholder |
+//! | `renewal/TOPIC` | the sign that a command is deleting this placeholder and creating it again |
 //! | `commits/GROUP` | the commits of a group that the other cluster owns |
 //! | `era/ERA/retired/USER` | the sign that a password has changed here, so that the one of the former cluster is refused |
 //! | `era/ERA/lost/PIECE` | a piece of the [`Losses`](crate::Losses) of a fail-over |

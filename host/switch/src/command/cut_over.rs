@@ -1,4 +1,7 @@
 //! The command's part in a switch. Each step can be dropped at any time: the gateways then end the attempt by themselves.
+//!
+//! This file makes the plan from the checks of its submodules, announces the promotion, and ends the attempt. The caller in `host/admin`
+//! orders the steps, and seals and promotes the copies.
 
 mod abilities;
 mod adoption;

@@ -1,6 +1,9 @@
-//! The gateways' part in the end of a migration. The *current* cluster is the one that applications use, and they have left the *former* one.
+//! The gateways' part in the end of a migration. The *current* cluster is the one that applications use, and they have left the *former*
+//! one.
 //!
 //! The current cluster keeps the eras of all names, because running clients know their producer ids and leader epochs.
+//!
+//! This file reads both clusters for `fates`, deletes the outdated records, and waits until no gateway uses the former cluster.
 
 mod fates;
 mod outdated;

@@ -3,6 +3,8 @@
 //! If the clients have used the lost cluster, this is a switch without a handover of groups and producers. Consumers keep their positions,
 //! so each log is first extended to the highest offset that a client may know. Between waves, all that the survivor owns keeps its era,
 //! so its groups and transactions go on.
+//!
+//! It refuses while the lost cluster answers, or while copies that clients need are not promoted.
 
 mod commits;
 mod losses;

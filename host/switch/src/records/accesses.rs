@@ -1,4 +1,7 @@
 //! Which application has read or written what. Each access is a [use](crate::records::usage) with a name of three parts.
+//!
+//! For waves, it leaves out tools that only reset groups, and counts the internal topics of Kafka Streams as written by their group's
+//! users.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

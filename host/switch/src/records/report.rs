@@ -1,4 +1,6 @@
 //! What a gateway tells the command.
+//!
+//! It also has the levels that a gateway needs for a switch and for a wave, and the age up to which a report counts as recent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

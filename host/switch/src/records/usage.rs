@@ -1,4 +1,6 @@
 //! What clients have used through the gateways, beyond the restart of one. Only requests that a broker has accepted count.
+//!
+//! It sets how often a use is stored again, when it is forgotten, and how long an excluded topic must be unused.
 
 use std::time::Duration;
 

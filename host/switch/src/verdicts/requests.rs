@@ -1,4 +1,4 @@
-//! Judges the versions of a client's requests. Makes no request.
+//! Judges the APIs and versions of a client's requests, and its kind of group. Makes no request.
 
 use std::ops::RangeInclusive;
 

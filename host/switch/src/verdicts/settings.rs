@@ -1,4 +1,5 @@
-//! Judges the timeouts, batch sizes, codecs and logins of a client. Makes no request.
+//! Judges the timeouts, batch sizes, codecs, logins, commit metadata and timestamps of a client, and its creation of topics by using them.
+//! Makes no request.
 
 use verbatim_protocol::ApiKey;
 

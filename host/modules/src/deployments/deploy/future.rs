@@ -1,4 +1,6 @@
 //! The changes of the patterns by which a module covers future topics.
+//!
+//! It refuses a pattern that looks like a glob, exceeds a limit, or gives its topics a second admission module.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Enforces a watched module, or lets it only watch again.
+//!
+//! Before it enforces one, it tries it on its topics, and warns of the records that it would have refused lately.
 
 use std::sync::Arc;
 

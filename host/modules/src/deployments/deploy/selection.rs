@@ -1,4 +1,6 @@
-//! The changes of configs with which topics select a module or cease to.
+//! Checks and makes the changes of configs with which topics select a module or cease to.
+//!
+//! It warns of the protections that a change ends, and notices if another command has overwritten the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

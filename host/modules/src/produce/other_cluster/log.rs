@@ -1,4 +1,6 @@
 //! A partition in another cluster, as a module sees it during one call.
+//!
+//! It decompresses and compresses records for the module, gives it the topic's keys, and logs its traces and problems.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! The configs of a topic in another cluster that concern its modules.
+//! Reads and checks the configs of a topic in another cluster that concern its modules.
+//!
+//! It refuses a module that does not judge such topics, or does not read and accept their keys.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

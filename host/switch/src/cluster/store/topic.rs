@@ -1,4 +1,4 @@
-//! Creates the topic of the gateways, and checks its settings.
+//! Creates the topic of the gateways, and checks its settings and that this user may read and write it.
 
 use std::sync::atomic::Ordering::Relaxed;
 

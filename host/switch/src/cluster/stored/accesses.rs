@@ -1,4 +1,6 @@
 //! Reads which application has read or written what.
+//!
+//! It limits the number of applications: the clients of any further one count as `(all others)`.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -1,4 +1,6 @@
 //! Notices that the topic of the gateways has lost rules or a route. No gateway serves then, until the operator accepts the loss.
+//!
+//! It also carries out `--accept-lost-state`, which restores the missing rules that the other cluster has.
 
 use anyhow::ensure;
 use verbatim_protocol::names::GATEWAYS_TOPIC;

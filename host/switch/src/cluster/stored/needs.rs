@@ -1,4 +1,6 @@
 //! Reads what the clients of each application ask of a cluster.
+//!
+//! It decides whether each need counts as current, and whether as recent.
 
 use serde::Deserialize;
 use verbatim_protocol::clock::now_ms;

@@ -1,4 +1,4 @@
-//! Reads the reports of the gateways.
+//! Reads the reports of the gateways, and tells from them which gateways run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! Keeps a copy of the rules at the other cluster, for the case that this one is lost.
 //!
 //! The copy has keys of its own, so that a late write of a paused gateway never changes rules that are in force.
+//!
+//! It also puts the copy into force at a cluster that has no rules of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Compares what the clients need with what the target's brokers can do.
+//!
+//! It also finds a gateway with too many connections for the target, and a coordinator's topic that the target has too few brokers to
+//! create.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
-//! Follows the groups and the gateways after a switch.
+//! Waits for the groups and the gateways after a switch, and reports those that do not arrive, or may have read records twice.
+//!
+//! It also removes the moved members at the source. After waves, it deletes the target's empty placeholders of topics that have stayed
+//! behind.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

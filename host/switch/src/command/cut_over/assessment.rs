@@ -1,4 +1,4 @@
-//! Tells whether the moving applications will work at the target.
+//! Gives the command the verdicts about the moving applications. `assessing` collects the facts, and `verdicts` decides.
 
 use std::collections::BTreeMap;
 

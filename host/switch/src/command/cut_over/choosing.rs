@@ -1,4 +1,7 @@
 //! Finds out which cluster has the route, and what the operator's choice of a wave means there.
+//!
+//! `command::movement` decides what moves. This file refuses a wrong direction or target, and a wave that needs topics or groups outside
+//! the selection.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Exchanges with the gateways what concerns the applications that fail after their switch.
+//! Reads which applications fail after their switch, as the gateways report it, and stores the command's options for their way back.
 
 use std::collections::BTreeMap;
 

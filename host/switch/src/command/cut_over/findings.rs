@@ -1,4 +1,6 @@
 //! Decides what keeps the gateways and their clients from moving. Makes no request.
+//!
+//! It also finds the clients that bypass the gateways, and limits the hold by the shortest session timeout of the members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

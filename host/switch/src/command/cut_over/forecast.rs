@@ -1,4 +1,6 @@
 //! Predicts the pause of writes from the distance of both clusters, the time that the source needs to describe the topics, and the clients.
+//!
+//! It reports a problem if the pause would exceed the hold. `quotas` adds the delays of quotas to the prediction.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

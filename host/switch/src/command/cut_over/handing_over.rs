@@ -1,4 +1,6 @@
-//! Gives the target everything that the gateways and their clients need there.
+//! Writes the handover during the hold, after a last check of the clients. `next_handover` derives its content.
+//!
+//! If the route moves, it also copies the rules, the ports and the usage records to the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Stops the clients between their transactions and rebalances.
+//! Takes the steps that make the gateways stop the clients between their transactions and rebalances, and waits until all are drained.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

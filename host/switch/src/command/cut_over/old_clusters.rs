@@ -1,4 +1,6 @@
 //! Leaves the transactional producers out of a switch from or to a cluster that cannot describe transactions.
+//!
+//! It refuses the switch while such producers run, or if a cluster cannot describe producers at all.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! Prepares an attempt while the clients still run: all gateways must answer, and nothing may be known that would make it fail.
+//!
+//! It leaves out the gateways without a lease, and waits for a moment without a long transaction or a rebalance. `obstacles` limits each
+//! wait.
 
 use std::time::Duration;
 

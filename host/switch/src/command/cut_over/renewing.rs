@@ -1,4 +1,5 @@
-//! Lets the groups of the target wait while placeholders with their commits are renewed.
+//! Marks the placeholders that the command renews, and waits until the gateways have read the marks. The gateways then let the groups of
+//! the target wait for their commits.
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! Tries before the copy what the cut-over and the running producers will need of both clusters.
 //!
 //! A plan sends only requests that leave nothing behind. The others belong to the rehearsal.
+//!
+//! It checks that producers can continue at the target, that producer ids leave room for the era, and that the transactional ids are free
+//! there. It also warns of groups whose regular expression matches further topics there.
 
 mod affected;
 

@@ -1,4 +1,7 @@
-//! The further checks and records of a switch that moves only a wave.
+//! The further work of a switch that moves only a wave.
+//!
+//! It gives the target a placeholder of each selected topic that stays, and waits for their logs. It finds the topics that the wave needs,
+//! checks that its groups have no members at the target, and stores the next placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

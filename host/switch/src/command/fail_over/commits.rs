@@ -1,4 +1,6 @@
 //! Gives the groups of the lost cluster the commits that the gateways have saved between waves.
+//!
+//! It also lowers any group's commit that lies beyond the end of a placeholder, or of a log whose offsets are reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 

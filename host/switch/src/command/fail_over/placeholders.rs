@@ -1,5 +1,7 @@
 //! Keeps the empty placeholders of the lost cluster's topics as these topics. Deleting one would delete the commits of
 //! the survivor's groups, and stop the applications that use it.
+//!
+//! It also chooses those that lack too many offsets to skip, and so begin at offset 0 again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

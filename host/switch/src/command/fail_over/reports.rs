@@ -1,4 +1,6 @@
 //! Waits until each gateway has either reported what its clients know of the lost cluster, or shown that it never left the survivor.
+//!
+//! The wait has a time limit. From the reports, it derives the latest rules and the waves that the survivor has.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

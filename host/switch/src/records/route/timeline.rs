@@ -1,4 +1,6 @@
 //! The time that an attempt to switch has spent in each stage. It travels in the route, so every gateway knows it, also after a restart.
+//!
+//! It also gives the status page the last switch and the last attempt, with their outcomes.
 
 use std::collections::BTreeMap;
 
