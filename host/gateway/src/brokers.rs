@@ -32,6 +32,7 @@ const KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// The time in which clients that follow the metadata learn that a broker has left.
 const NOTICED_WITHIN: Duration = Duration::from_secs(3);
 const BACKLOG: u32 = 1_024;
+const PORTS_END: &str = "ports end at 65535";
 
 /// Takes the socket of each port. A simulation has none.
 type Sockets = Option<mpsc::UnboundedSender<TcpListener>>;
@@ -178,13 +179,19 @@ impl Brokers {
             state.ports.insert(slot, self.bootstrap.port());
             return Ok(self.bootstrap.port());
         }
-        let port = if self.has_any_ports { Some(0) } else { self.bootstrap.port().checked_add(slot) };
-        let mut address = self.bootstrap;
-        address.set_port(port.filter(|port| self.shifted(*port).is_some()).context("ports end at 65535")?);
+        let address = self.address_of_slot(slot).context(PORTS_END)?;
         let port =
             open(address, &self.sockets).with_context(|| format!("cannot listen on {address}"))?.port();
         state.ports.insert(slot, port);
         Ok(port)
+    }
+
+    /// Returns the address on which a slot listens, unless that port or the advertised one does not exist.
+    fn address_of_slot(&self, slot: u16) -> Option<SocketAddr> {
+        let port = if self.has_any_ports { 0 } else { self.bootstrap.port().checked_add(slot)? };
+        let mut address = self.bootstrap;
+        address.set_port(port);
+        self.shifted(port).map(|_| address)
     }
 
     fn shifted(&self, port: u16) -> Option<u16> {

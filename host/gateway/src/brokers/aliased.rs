@@ -1,14 +1,14 @@
 //! The ports and names of aliases. They exist only from the first wave on.
 //!
-//! Before that wave, it finds their obstacles: a port in use, a name that the certificate lacks, or a broker with an alias as its id.
+//! Before that wave, it finds their obstacles: a port in use or above the last, a name that the certificate lacks, or a broker
+//! with an alias as its id.
 
-use std::net::SocketAddr;
 use std::time::Instant;
 
 use verbatim_net::server::Protection;
 use verbatim_switch::{Aliases, Location};
 
-use super::{Brokers, Entrance, State, bind, ids, slots};
+use super::{Brokers, Entrance, PORTS_END, State, bind, ids, slots};
 use crate::clusters::Role;
 use crate::clusters::table::Slots;
 
@@ -64,8 +64,12 @@ impl Brokers {
                 );
                 found.addresses.push(host.into_owned());
             } else if !self.has_any_ports {
-                let address =
-                    SocketAddr::new(self.bootstrap.ip(), self.bootstrap.port().saturating_add(slot));
+                let Some(address) = self.address_of_slot(slot) else {
+                    found.problems.push(format!(
+                        "waves need a further port for broker {real}, but {PORTS_END}; let it listen on and advertise a lower port"
+                    ));
+                    continue;
+                };
                 let error = (self.sockets.is_some() && !state.ports.contains_key(&slot))
                     .then(|| bind(address).err())
                     .flatten();
@@ -85,5 +89,34 @@ impl State {
     fn aliases(&self, role: Role) -> Vec<i32> {
         let running = self.nodes.iter().filter(|((its, _), node)| *its == role && node.is_running);
         running.map(|((_, id), _)| ids::alias(*id)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use verbatim_client::cluster::Broker;
+    use verbatim_net::server::Listener;
+
+    use super::*;
+
+    #[test]
+    fn a_wave_is_refused_if_its_ports_would_not_open() {
+        // The real port, the advertised one, and whether a broker and its alias fit.
+        let cases = [(65_533, 65_533, true), (65_534, 9_092, false), (9_092, 65_534, false)];
+        for (port, advertised, fits) in cases {
+            let mut listener = Listener::new(([127, 0, 0, 1], port).into());
+            listener.advertise = Some(("gateway".to_owned(), advertised));
+            let brokers = Brokers::listen(&listener, None, None).unwrap();
+            for role in [Role::Bootstrap, Role::Target] {
+                brokers.update(role, vec![Broker { id: 1, address: "broker:9092".to_owned() }]);
+            }
+            let slots = brokers.assign(&Slots::new());
+            let found = brokers.foresee_aliases(Role::Target, &listener.protection);
+            assert_eq!(found.problems.is_empty(), fits, "{port}: {:?}", found.problems);
+
+            brokers.give_aliases(Some(Role::Target));
+            brokers.assign(&slots);
+            assert_eq!(brokers.open_ports(Role::Bootstrap).is_ok(), fits, "{port}");
+        }
     }
 }
