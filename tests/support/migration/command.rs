@@ -64,7 +64,11 @@ impl Migrating {
             ensure!(started.is_running(), "the command has ended early, or was built without test hooks");
             Ok(fs::read_to_string(&status)?.contains("State:\tT").then_some(()))
         });
-        paused.with_context(|| format!("before the step {step}: {}", started.output()))?;
+        paused.with_context(|| {
+            // It tells what the command has waited for.
+            let last = started.lines.try_iter().last().unwrap_or_default();
+            format!("before the step {step}: {last}\n{}", started.output())
+        })?;
         Ok(started)
     }
 
