@@ -50,7 +50,7 @@ impl Site for Shared {
             "other_cluster": self.clusters.other_side(era).map(Side::address),
             "switches": eras.latest(),
             "stage": self.clusters.switch.gate.stage(),
-            "last_switch": route.last_switch(),
+            "last_switch": eras.last_switch(&route),
             "last_attempt": route.last_attempt(now_ms()),
             "order": self.clusters.target.is_some().then(|| waves::shown(era.link.waves())),
             "applications": self.clusters.switch.outlook().map(verdicts::shown),

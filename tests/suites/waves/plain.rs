@@ -143,6 +143,8 @@ impl Test {
             self.write(client_id, "notes", RECORD)?.success()?;
         }
         ensure!(self.site.gateway.metric("verbatim_gateway_moved_waves")? == 0);
+        let page = self.site.gateway.get("/status.json")?.1;
+        ensure!(page.contains(r#""outcome":"failed-over""#), page);
         Ok(())
     }
 

@@ -112,8 +112,7 @@ impl FailOver<'_> {
     }
 
     fn earlier_result(&self, route: &Route, placement: &Placement) -> anyhow::Result<FailedOver> {
-        let latest = placement.moved_sets().find(|moved_set| moved_set.era == route.latest_era());
-        match latest.map(|moved_set| &moved_set.arrival).or(route.arrival.as_ref()) {
+        match placement.last_arrival(route) {
             _ if route.has_abandoned(route.attempt.arrival.as_ref()) => Ok(FailedOver::Resumed),
             Some(Arrival { is_forced: true, .. }) => {
                 self.survivor.store.whole(&losses_prefix(route.latest_era())).map(FailedOver::Switched)

@@ -14,7 +14,7 @@ use crate::records::accesses::Operation;
 use crate::records::handover::Handover;
 use crate::records::moving_set::{Location, Owner};
 use crate::records::placement::{Division, MovedSet, Placement};
-use crate::records::route::{Placed, Route};
+use crate::records::route::{Placed, Route, Summary};
 use crate::records::usage::Resource;
 
 #[derive(Debug)]
@@ -153,6 +153,11 @@ impl Eras {
     /// Returns the number of switches so far.
     pub fn latest(&self) -> u16 {
         self.placed.as_ref().map_or(self.rest.number, |placed| placed.era)
+    }
+
+    /// Describes the last switch on a route, whether that of a wave or of the rest.
+    pub fn last_switch(&self, route: &Route) -> Option<Summary> {
+        route.last_switch(self.placement.last_arrival(route))
     }
 
     /// Returns the era whose leader epochs clients get for a topic.

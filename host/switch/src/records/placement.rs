@@ -12,7 +12,7 @@ use verbatim_client::table::Entry;
 use super::encoding::pieces;
 use crate::records::handover::ERAS;
 use crate::records::moving_set::{MovingSet, Owner};
-use crate::records::route::{Arrival, Placed};
+use crate::records::route::{Arrival, Placed, Route};
 use crate::records::usage::Resource;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,6 +141,12 @@ impl Placement {
         self.ahead.iter_mut().chain(&mut self.attached).chain(&mut self.others)
     }
 
+    /// Returns the arrival of the last switch. That of a wave is not in the route.
+    pub(crate) fn last_arrival<'a>(&'a self, route: &'a Route) -> Option<&'a Arrival> {
+        let latest = self.moved_sets().find(|moved_set| moved_set.era == route.latest_era());
+        latest.map(|moved_set| &moved_set.arrival).or(route.arrival.as_ref())
+    }
+
     pub(crate) fn moved_set_of(&self, application: &str) -> Option<&MovedSet> {
         self.moved_sets().find(|moved_set| moved_set.applications.contains(application))
     }
@@ -232,5 +238,29 @@ impl Placed {
         let key = format!("{ERAS}{era}/placement/{}/", Uuid::new_v4().simple());
         let records = pieces(&key, placement)?;
         Ok((Self { era, key, is_by_owner: true }, records))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn arrival(is_forced: bool) -> Arrival {
+        Arrival { source: "old".to_owned(), addresses: BTreeSet::new(), handover: String::new(), is_forced }
+    }
+
+    #[test]
+    fn the_last_switch_is_that_of_the_latest_era() {
+        // The era of the route, whether it began with a fail-over, and the same for a wave.
+        let cases = [(1, true, 2, false), (1, false, 2, true), (3, true, 2, false), (3, false, 2, true)];
+        for (era, is_forced, era_of_wave, is_wave_forced) in cases {
+            let others = vec![MovedSet::new(era_of_wave, arrival(is_wave_forced))];
+            let placement = Placement { others, ..Placement::default() };
+            let (placed, _) = Placed::new(era.max(era_of_wave), &placement).unwrap();
+            let route =
+                Route { era, arrival: Some(arrival(is_forced)), placed: Some(placed), ..Route::default() };
+            let expected = if era > era_of_wave { is_forced } else { is_wave_forced };
+            assert_eq!(placement.last_arrival(&route), Some(&arrival(expected)), "{route:?}");
+        }
     }
 }

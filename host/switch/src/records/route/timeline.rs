@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Route, Stage};
+use super::{Arrival, Route, Stage};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timeline {
@@ -67,9 +67,9 @@ impl Timeline {
 }
 
 impl Route {
-    /// Describes the switch with which this era began. Earlier releases have not timed theirs.
-    pub fn last_switch(&self) -> Option<Summary> {
-        let is_forced = self.arrival.as_ref().is_some_and(|arrival| arrival.is_forced);
+    /// Describes the last switch, which has this arrival. Earlier releases have not timed theirs.
+    pub(crate) fn last_switch(&self, arrival: Option<&Arrival>) -> Option<Summary> {
+        let is_forced = arrival.is_some_and(|arrival| arrival.is_forced);
         self.switched.summary(if is_forced { Outcome::FailedOver } else { Outcome::Switched })
     }
 
@@ -111,6 +111,6 @@ mod tests {
         }
         let running = [0, 7, 107, 157, 357].map(|hold_ms| (Outcome::Running, hold_ms));
         assert_eq!(outcomes, [&running[..], &[(Outcome::FellBack, 350)]].concat());
-        assert_eq!((route.last_switch(), Route::default().last_attempt(1)), (None, None));
+        assert_eq!((route.last_switch(None), Route::default().last_attempt(1)), (None, None));
     }
 }
