@@ -1,4 +1,5 @@
-//! The rules and ports that gateways share, in format 1, or in format 2 while there are patterns. A gateway skips keys that it does not know.
+//! The rules and ports that gateways share, in format 1, or in format 2 while there are patterns. A gateway skips keys that it does not know,
+//! and reports the *level* of the records that it understands.
 //!
 //! | key | value |
 //! |---|---|
