@@ -100,13 +100,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wave_is_refused_if_its_ports_would_not_open() {
+    fn a_wave_is_refused_if_its_ports_would_not_open() -> anyhow::Result<()> {
         // The real port, the advertised one, and whether a broker and its alias fit.
         let cases = [(65_533, 65_533, true), (65_534, 9_092, false), (9_092, 65_534, false)];
         for (port, advertised, fits) in cases {
             let mut listener = Listener::new(([127, 0, 0, 1], port).into());
             listener.advertise = Some(("gateway".to_owned(), advertised));
-            let brokers = Brokers::listen(&listener, None, None).unwrap();
+            let brokers = Brokers::listen(&listener, None, None)?;
             for role in [Role::Bootstrap, Role::Target] {
                 brokers.update(role, vec![Broker { id: 1, address: "broker:9092".to_owned() }]);
             }
@@ -118,5 +118,6 @@ mod tests {
             brokers.assign(&slots);
             assert_eq!(brokers.open_ports(Role::Bootstrap).is_ok(), fits, "{port}");
         }
+        Ok(())
     }
 }

@@ -250,17 +250,18 @@ mod tests {
     }
 
     #[test]
-    fn the_last_switch_is_that_of_the_latest_era() {
+    fn the_last_switch_is_that_of_the_latest_era() -> anyhow::Result<()> {
         // The era of the route, whether it began with a fail-over, and the same for a wave.
         let cases = [(1, true, 2, false), (1, false, 2, true), (3, true, 2, false), (3, false, 2, true)];
         for (era, is_forced, era_of_wave, is_wave_forced) in cases {
             let others = vec![MovedSet::new(era_of_wave, arrival(is_wave_forced))];
             let placement = Placement { others, ..Placement::default() };
-            let (placed, _) = Placed::new(era.max(era_of_wave), &placement).unwrap();
+            let (placed, _) = Placed::new(era.max(era_of_wave), &placement)?;
             let route =
                 Route { era, arrival: Some(arrival(is_forced)), placed: Some(placed), ..Route::default() };
             let expected = if era > era_of_wave { is_forced } else { is_wave_forced };
             assert_eq!(placement.last_arrival(&route), Some(&arrival(expected)), "{route:?}");
         }
+        Ok(())
     }
 }
