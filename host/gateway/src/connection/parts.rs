@@ -1,6 +1,6 @@
 //! Splits a request by the leaders of its partitions, and joins their responses. Makes no request.
 //!
-//! The parts of a split fetch share its limit of bytes, and wait at most 100 ms. Between waves, it takes the topics of the other cluster
+//! The parts of a split fetch share its limit of bytes, and wait only briefly. Between waves, it takes the topics of the other cluster
 //! out of a full fetch of several partitions, and gives them NOT_LEADER_OR_FOLLOWER.
 
 use std::collections::BTreeMap;

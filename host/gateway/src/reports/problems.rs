@@ -1,4 +1,4 @@
-//! The problems on the status page. Each is logged when it begins, and disappears ten minutes after it was last set, unless it ends sooner.
+//! The problems on the status page. Each is logged when it begins, and expires unless it is set again.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

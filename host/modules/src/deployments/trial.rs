@@ -2,7 +2,7 @@
 //!
 //! Most rules do not declare that they change records, so they are tried: on made-up records, and on the topic's latest ones.
 //!
-//! An enforced module does not pass if it fails on all the latest ones, changes them where the topic forbids that, or drops any at a
+//! An enforced module does not pass if it fails on all the latest records, changes them where the topic forbids that, or drops any at a
 //! gateway.
 
 mod effects;

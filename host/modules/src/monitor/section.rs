@@ -1,6 +1,6 @@
 //! The section of the host's status page about modules.
 //!
-//! It shows an automatic rollback as a problem for a day, unless another event follows.
+//! It shows an automatic rollback as a problem for a limited time, unless another event follows.
 
 use serde::Serialize;
 use verbatim_monitor::{Listed, Problem, Section, quoted};

@@ -1,7 +1,7 @@
 //! Opens connections to the next cluster while a switch is prepared. Services limit the rate of new connections, and all
 //! clients need theirs at the end of the hold.
 //!
-//! The hold waits for these connections, for at most three minutes. A broker that keeps refusing them is left out.
+//! The hold waits for these connections, up to a time limit. A broker that keeps refusing them is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

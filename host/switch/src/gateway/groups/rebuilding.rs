@@ -1,6 +1,6 @@
 //! Lets only one gateway rebuild each classic group, and limits how many groups it rebuilds at a time.
 //!
-//! If the tries keep failing for a minute, the group is dissolved, and its members join again.
+//! If the tries keep failing, the group is dissolved, and its members join again.
 
 use std::time::Duration;
 

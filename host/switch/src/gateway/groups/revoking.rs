@@ -1,7 +1,7 @@
 //! Moves a group with `group.protocol=consumer`, whose assignment only a coordinator can choose.
 //!
 //! Once all members have been heard, they are told to give up their partitions, as in any rebalance. No one joins until all have confirmed
-//! this, so that each partition's next owner finds the last commit. The wait ends after five minutes, or once the remaining members are
+//! this, so that each partition's next owner finds the last commit. The wait ends at a time limit, or once the remaining members are
 //! silent.
 //!
 //! `host/gateway/src/translation/members.rs` answers the heartbeats, sets their interval, and delays the joins.
