@@ -1,5 +1,6 @@
 //! Client properties, which configure the encryption and authentication of a command's connections.
 
+mod further_names;
 mod local;
 
 use std::collections::BTreeMap;
@@ -14,17 +15,11 @@ use verbatim_net::server::Protocol;
 
 use super::Usage;
 use super::values::{address, path};
+pub(super) use further_names::{FurtherNames, NamedProperties};
 
 /// The broker to connect to if none is specified.
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 const DEFAULT_PORT: u16 = 9092;
-
-/// The options with which a command says whether the global ones mean the old or the new cluster. They take precedence.
-#[derive(Default)]
-pub(super) struct FurtherNames {
-    pub(super) bootstrap_server: Option<String>,
-    pub(super) command_config: Option<ClientProperties>,
-}
 
 /// The values of `--command-config` and `--bootstrap-server`.
 #[derive(Clone, Copy)]
@@ -161,7 +156,7 @@ fn choice(side: Side, servers: &str) -> String {
 }
 
 /// A file of client properties, or the properties themselves as a table of the configuration file.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub(super) enum ClientProperties {
     File(PathBuf),

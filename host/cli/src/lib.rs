@@ -43,7 +43,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use verbatim_admin::Usage;
 use verbatim_admin::connect::Side;
 
-use client::{Client, ClientProperties, FurtherNames, GlobalOptions};
+use client::{Client, ClientProperties, FurtherNames, GlobalOptions, NamedProperties};
 use file::Settings;
 use output::Output;
 use terminal::LogFormat;
@@ -146,7 +146,8 @@ pub fn run() -> ExitCode {
     let matches = values::path::expand_arguments(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_server = matches!(cli.command, Command::Serve(_) | Command::Gateway(_));
-    match execute(cli, is_server) {
+    let checked = cli.command.further_names().check(&matches).map_err(anyhow::Error::from);
+    match checked.and_then(|()| execute(cli, is_server)) {
         Ok(code) => code,
         Err(error) => {
             let code = ExitCode::from(if error.is::<Usage>() { 2 } else { 1 });
@@ -183,12 +184,14 @@ fn execute(cli: Cli, is_server: bool) -> anyhow::Result<ExitCode> {
         Command::Gateway(_) => settings.gateway.further_names(),
         _ => FurtherNames::default(),
     };
-    let address = further.bootstrap_server.or(cli.bootstrap_server);
-    let address = address.or(in_file.bootstrap_server).or(settings.bootstrap_server);
+    let address = further.source.or(cli.bootstrap_server);
+    let address = address.or(in_file.source).or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
-    let properties = further.command_config.or(cli.command_config);
-    let properties = properties.or(in_file.command_config).or(settings.command_config);
-    let client = Client::read(properties.as_ref(), "command-config")?;
+    let global = |properties| NamedProperties::new("command-config", properties);
+    let named = further.properties.or_else(|| global(cli.command_config));
+    let named = named.or(in_file.properties).or_else(|| global(settings.command_config));
+    let client = named.map(|named| Client::read(Some(&named.properties), named.option));
+    let client = client.transpose()?.unwrap_or_default();
     let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
     let target = GlobalOptions { client: &client, address: address.as_deref() };
     // These cannot be undone.

@@ -18,7 +18,7 @@ use verbatim_monitor::Endpoint;
 use verbatim_net::server::Protection;
 use verbatim_protocol::files::lines_within;
 
-use super::client::{FurtherNames, GlobalOptions};
+use super::client::{FurtherNames, GlobalOptions, NamedProperties};
 use super::mirror::{another, every, serve_metrics};
 use super::output::Output;
 use super::progress::of_plan;
@@ -68,7 +68,8 @@ struct Terminal {
 impl Migrate {
     /// Returns the options that have the meaning of the global ones here.
     pub(super) fn further_names(&self) -> FurtherNames {
-        FurtherNames { bootstrap_server: None, command_config: self.options.target_command_config.clone() }
+        let properties = self.options.target_command_config.clone();
+        FurtherNames { source: None, properties: NamedProperties::new("target-command-config", properties) }
     }
 
     pub(super) fn run(self, target: GlobalOptions<'_>, output: Output) -> anyhow::Result<()> {

@@ -80,6 +80,27 @@ fn errors_of_connections_name_the_side_and_its_options() -> anyhow::Result<()> {
 }
 
 #[test]
+fn two_names_of_one_option_must_agree_and_errors_use_the_given_one() -> anyhow::Result<()> {
+    let desk = Desk::new()?;
+    let old = free_address()?;
+    let new = free_address()?;
+    let gateway = format!("gateway --dry-run --source {old}");
+    let migrate = format!("migrate --dry-run --topics a --source {old} --target {new}");
+    let different = ["--source and --bootstrap-server", "remove one"];
+    desk.expect(&format!("{gateway} --bootstrap-server {new}"), 2, &different)?;
+    desk.expect(&format!("--bootstrap-server {new} {gateway}"), 2, &different)?;
+    for (command, option) in [(gateway, "source-command-config"), (migrate, "target-command-config")] {
+        let line = format!("{command} --{option} missing");
+        let different = format!("--{option} and --command-config");
+        desk.expect(&format!("{line} --command-config other"), 2, &[&different])?;
+        let unreadable = format!("error: {option}: ");
+        desk.expect(&line, 2, &[&unreadable])?;
+        desk.expect(&format!("{line} --command-config missing --bootstrap-server {old}"), 2, &[&unreadable])?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_tilde_is_the_home_folder_unless_the_data_is_in_a_folder_of_this_name() -> anyhow::Result<()> {
     let desk = Desk::new()?;
     desk.write("file", "[serve]\ndata = '~/data'\nmetrics-listen = 'localhost:0'")?;

@@ -13,7 +13,7 @@ use verbatim_gateway::{Access, BrokerNames, Config, Logins};
 use verbatim_net::server::{self, Balancers, ListenerProperties};
 
 use super::super::Usage;
-use super::super::client::{Client, ClientProperties, FurtherNames};
+use super::super::client::{Client, ClientProperties, FurtherNames, NamedProperties};
 use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
@@ -107,8 +107,8 @@ impl GatewayOptions {
     /// Returns the options that have the meaning of the global ones here.
     pub(crate) fn further_names(&self) -> FurtherNames {
         FurtherNames {
-            bootstrap_server: self.source.clone(),
-            command_config: self.source_command_config.clone(),
+            source: self.source.clone(),
+            properties: NamedProperties::new("source-command-config", self.source_command_config.clone()),
         }
     }
 
