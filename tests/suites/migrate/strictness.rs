@@ -83,7 +83,7 @@ fn dangers_stop_a_mirror(Clusters { old, new, .. }: &Clusters, _: Mode, topic: &
     mirror("--strict")?.success()?;
     let before = new.run(&format!("keys {topic}"))?;
     old.run(&format!("write {topic} 0 10\n trim {topic} 0 15"))?;
-    check(mirror("--dry-run")?, 0, &["would be skipped"])?;
+    check(mirror("--dry-run")?, 0, &["would be skipped, and the copy would lose its older records"])?;
     for options in ["--strict --dry-run", "--strict"] {
         check(mirror(options)?, 1, &[STOPS, "offsets 10 to 15"])?;
     }

@@ -171,6 +171,8 @@ fn lost_data_stops_the_partition_or_is_skipped_with_a_record() -> anyhow::Result
     let before = copied(&pair, "lost")?;
     let snapshot = pair.once(&["lost"])?;
     stopped(only(&snapshot)?, State::SourceDataLost, &["31", "12"]);
+    let remedy = only(&snapshot)?.remedy.clone().unwrap_or_default();
+    assert!(remedy.contains("loses its older records"), "{remedy}");
     assert_eq!(copied(&pair, "lost")?, before);
 
     let mut config = pair.config(&["lost"])?;

@@ -18,7 +18,8 @@ const ABORT: &str =
     "Save any records that only the copy has. Then undo the migration with --abort, and repeat the command.";
 const MIGRATE: &str = "Keep the copy, because moved groups may have commits for it. The `verbatim migrate` command that \
     moves the topic renews it, and without --yes it then waits.";
-const SKIP: &str = "Start the mirror again with --on-data-lost skip to leave a gap and continue.";
+const SKIP: &str = "Start the mirror again with --on-data-lost skip to continue after the gap. The copy then loses its \
+    older records too, so save any that you need first.";
 const FORGET: &str =
     "Start the mirror again, so that it forgets the topic. The plan of the last wave names the copy.";
 

@@ -382,8 +382,8 @@ impl FatalError {
 const fn remedy(state: State) -> &'static str {
     match state {
         State::SourceDataLost => {
-            "Start the mirror again with --on-data-lost skip to leave a gap and continue. To copy everything \
-             from the beginning, delete the copy first."
+            "Start the mirror again with --on-data-lost skip to continue after the gap, or delete the copy first to \
+             copy everything from the beginning. In both cases the copy loses its older records, so save any that you need."
         }
         State::SourceRecreated => {
             "To copy the new topic, delete the copy and start the mirror again. To keep the copy, start the \

@@ -324,7 +324,9 @@ impl Planner<'_> {
             findings.items.push(if one.source_start > one.end && !is_empty() {
                 let (state, comes) = match self.config.on_deleted_records(&planned.topic) {
                     OnDataLost::Stop => (State::Failed, "the partition would stop"),
-                    OnDataLost::Skip => (State::Different, "they would be skipped"),
+                    OnDataLost::Skip => {
+                        (State::Different, "they would be skipped, and the copy would lose its older records")
+                    }
                 };
                 let reason = format!(
                     "the source deleted offsets {} to {} before they were copied, {comes}",
