@@ -7,6 +7,10 @@ use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::Plain;
 use verbatim_tests::{tools, wait_for};
 
+/// The fields with which the logs name the wave and its return.
+const WAVE: &str = r#"moves=applications {"clerk"}, topics {"notes"}"#;
+const RETURN: &str = r#"moves=applications {"clerk"}, all that the switches {1} have moved"#;
+
 #[test]
 fn only_a_repeated_wave_says_that_it_had_moved() -> anyhow::Result<()> {
     let (Some(_), Some(site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
@@ -27,10 +31,17 @@ fn only_a_repeated_wave_says_that_it_had_moved() -> anyhow::Result<()> {
         );
         let ended = run_shell(&line)?;
         let stages = logged_stages(&ended.stderr);
+        let is_named = ended.stderr.contains(if option == "--back" { RETURN } else { WAVE });
+        ensure!(is_named != is_repeated, "{option}: {}", ended.stderr);
         let printed = ended.success()?;
         let expected = if is_repeated { "" } else { "preparing holding promoting serving" };
         ensure!(stages == expected, "{option}: the command has logged the stages `{stages}`");
         ensure!(printed.contains("An earlier command had moved") == is_repeated, "{option}: {printed}");
+    }
+    let log = site.gateway.log();
+    for moves in [WAVE, RETURN] {
+        let is_named = log.lines().any(|line| line.contains("attempt=") && line.contains(moves));
+        ensure!(is_named, "the gateway has not logged {moves}: {log}");
     }
     Ok(())
 }

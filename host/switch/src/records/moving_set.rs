@@ -1,6 +1,7 @@
 //! What one switch moves. Makes no request.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +121,29 @@ impl MovingSet {
     /// Returns true if some clients keep running while the route changes its cluster.
     pub(crate) const fn moves_route_past_others(&self) -> bool {
         matches!(self, Self::Rest(_))
+    }
+}
+
+/// Names what moves, for the logs.
+impl fmt::Display for MovingSet {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Wave(Share { applications, topics, groups, eras, .. }) => {
+                write!(out, "applications {applications:?}, ")?;
+                if !eras.is_empty() {
+                    write!(out, "all that the switches {eras:?} have moved, and further ")?;
+                }
+                write!(out, "topics {topics:?}, groups {groups:?}")
+            }
+            Self::Only(applications) => write!(out, "applications {applications:?}"),
+            Self::Rest(Share { applications, .. }) | Self::AllBut(applications)
+                if !applications.is_empty() =>
+            {
+                write!(out, "all but the applications {applications:?}")
+            }
+            Self::Rest(_) => out.write_str("the rest"),
+            Self::AllBut(_) => out.write_str("all"),
+        }
     }
 }
 

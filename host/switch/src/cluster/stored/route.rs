@@ -76,6 +76,8 @@ impl ClusterLink {
                 step,
                 switches = next.latest_era(),
                 attempt,
+                moves = (next.stage == Stage::Preparing)
+                    .then(|| tracing::field::display(&next.attempt.moving_set)),
                 "the route has taken a step"
             );
         }

@@ -29,9 +29,13 @@ impl Holds {
         if std::mem::replace(&mut self.stage, route.stage) != route.stage {
             let stage = route.stage.name();
             let target = route.attempt.address.as_str();
+            let attempt = route.attempt.id.as_str();
             tracing::info!(
                 stage,
                 target = (!target.is_empty()).then_some(target),
+                attempt = (!attempt.is_empty()).then_some(attempt),
+                moves = (route.stage == Stage::Preparing)
+                    .then(|| tracing::field::display(&route.attempt.moving_set)),
                 "{}",
                 meaning(route.stage)
             );
