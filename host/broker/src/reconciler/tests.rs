@@ -72,6 +72,7 @@ fn rare_histories_heal() {
         (2_601_980_023, "a host is the last in sync before it has marked its replica as complete"),
         (33_577_857, "a move removes a host that leads a foreign partition and is still its first replica"),
         (1_864_961_398, "a host that a move adds to a foreign partition is its only replica in sync"),
+        (1_803_695_799, "a paused host repeats the move with which another has reduced a partition"),
     ] {
         println!("{history}");
         disturb_and_heal(&mut World::new(seed));

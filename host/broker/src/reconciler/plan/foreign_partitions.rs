@@ -78,7 +78,8 @@ impl Planner<'_> {
 
     fn evict_partition(&mut self, index: usize, partition: &Partition) {
         let nodes = Nodes { own: self.facts.node, image: &self.facts.image };
-        let factor = target(partition).len();
+        // The hosts of a former copy are no part of its replication factor.
+        let factor = if self.needs_proof { target(partition).len() } else { nodes.factor(partition) };
         let evict = |to| action::Step::Evict { to, factor };
         match nodes.next_step(partition, id_of(self.topic.id, index)) {
             Some(Step::Cancel) => self.push(index, evict(None)),
@@ -208,6 +209,17 @@ impl Nodes<'_> {
         })
     }
 
+    /// Returns the replication factor. A move that only removes hosts does not lower it: another host may have begun that move, and a
+    /// late request of this one may repeat it after the other has restored the factor.
+    fn factor(&self, partition: &Partition) -> usize {
+        let is_host = |node: &i32| replicas::is_host(self.image, *node);
+        if partition.adding.is_empty() && partition.removing.iter().all(is_host) {
+            partition.replicas.len()
+        } else {
+            target(partition).len()
+        }
+    }
+
     /// Returns true if no data is lost when the replicas that a move has added are deleted.
     fn may_cancel(&self, partition: &Partition) -> bool {
         let Partition { replicas, adding, leader, isr, .. } = partition;
@@ -297,6 +309,25 @@ mod tests {
         assert_eq!(step(&[HOST, SPARE, 3], &[], &[HOST]), Some(Step::Move(vec![1, 2, 3])));
         assert_eq!(step(&[3, HOST], &[], &[-1]), Some(Step::Recover));
         assert_eq!(step(&[HOST, CORDONED], &[], &[HOST]), Some(Step::Move(vec![1, 2])));
+    }
+
+    #[test]
+    fn a_move_that_only_removes_hosts_keeps_the_replication_factor() {
+        let cases = [
+            (&[1, HOST][..], &[][..], &[][..], 2),
+            (&[1, HOST], &[], &[HOST], 2),
+            (&[1, 2, HOST], &[2], &[HOST], 2),
+            (&[1, 2, HOST], &[], &[2, HOST], 1),
+        ];
+        for (replicas, adding, removing, factor) in cases {
+            let partition = Partition {
+                replicas: replicas.to_vec(),
+                adding: adding.to_vec(),
+                removing: removing.to_vec(),
+                ..Partition::default()
+            };
+            assert_eq!(Nodes { own: HOST, image: &cluster() }.factor(&partition), factor, "{partition:?}");
+        }
     }
 
     #[test]
