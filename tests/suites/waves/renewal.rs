@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::CreateTopicsRequest;
 use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_tests::client::Client;
 use verbatim_tests::gateway::Timings;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::operator::Operator;
@@ -71,9 +72,13 @@ impl Scene {
 
     fn await_copy(&self, mirror: &Mirror, topic: &str) -> anyhow::Result<()> {
         let [old, new] = &self.site.clusters;
-        let end = |cluster| anyhow::Ok(bench::client(cluster)?.latest((topic, 0))?.0);
-        let wanted = end(old)?;
-        wait_for(topic, PATIENCE, || Ok(end(new).ok().filter(|end| *end == wanted).map(drop)))
+        // Only the leader answers. Asking for it would create the topic.
+        let end = |cluster: &Kafka| {
+            let mut brokers = cluster.addresses().into_iter();
+            brokers.find_map(|broker| Some(Client::connect(broker).ok()?.latest((topic, 0)).ok()?.0))
+        };
+        let wanted = end(old).context("no leader")?;
+        wait_for(topic, PATIENCE, || Ok(end(new).filter(|end| *end == wanted).map(drop)))
             .with_context(|| mirror.log())
     }
 
