@@ -51,6 +51,10 @@ pub const LIVELY: &[&str] = &[
     "log.segment.delete.delay.ms=100",
 ];
 
+/// The setting for migrations of Kafka Streams. The copy of a topic that it has purged can wait for the brokers' retention check,
+/// which by default runs every five minutes.
+pub const PROMPT_RETENTION: &str = "log.retention.check.interval.ms=5000";
+
 /// Settings for a single broker that is always stopped properly. With a shorter timeout, it would begin new leader epochs
 /// whenever a busy machine delays its heartbeats.
 pub const STEADY: &[&str] = &["broker.session.timeout.ms=60000", "transaction.max.timeout.ms=3600000"];

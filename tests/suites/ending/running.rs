@@ -8,7 +8,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::{Gateway, Timings};
-use verbatim_tests::kafka::{Kafka, QUIET, STEADY};
+use verbatim_tests::kafka::{Kafka, PROMPT_RETENTION, QUIET, STEADY};
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::migration::live::{Pipeline, Plain};
 use verbatim_tests::{BesideLog as _, bench, programs, tools};
@@ -17,7 +17,9 @@ const FINISH: &str = "--groups .* --finish --strict";
 
 #[test]
 fn the_same_gateway_serves_the_next_migration() -> anyhow::Result<()> {
-    let (Some(_), Some(mut site)) = (tools::find("kcat")?, Plain::start(1, [Duration::ZERO; 2])?) else {
+    let Some(_) = tools::find("kcat")? else { return Ok(()) };
+    let Some(mut site) = Plain::start_timed(Timings::Short, 1, [Duration::ZERO; 2], &[PROMPT_RETENTION])?
+    else {
         return Ok(());
     };
     migrate_twice(&mut site).beside("the gateway", || site.gateway.log())
@@ -50,7 +52,7 @@ fn migrate_twice(site: &mut Plain) -> anyhow::Result<()> {
     ensure!(traces(&site.clusters[0])?.is_empty(), "the restarted gateway has used the old cluster");
 
     site.clusters[0].kill(1)?;
-    let settings = [STEADY, &[QUIET, "cluster.id=dGhlLXRoaXJkLWNsdXN0ZQ"]].concat();
+    let settings = [STEADY, &[QUIET, PROMPT_RETENTION, "cluster.id=dGhlLXRoaXJkLWNsdXN0ZQ"]].concat();
     let third = Kafka::start_with(1, &settings)?.context("no Kafka")?;
     move_on(site, &third, &mut pipeline)?;
     pipeline.compare(&third, folder.path()).map(drop)

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use verbatim_net::client::Security;
 use verbatim_tests::client::Client;
 use verbatim_tests::gateway::Timings;
-use verbatim_tests::kafka::STEADY;
+use verbatim_tests::kafka::{PROMPT_RETENTION, STEADY};
 use verbatim_tests::migration::live::{APPLICATIONS, Site};
 use verbatim_tests::migration::{Migrating, Mode};
 use verbatim_tests::{run, tools};
@@ -27,7 +27,8 @@ pub(crate) fn on_site(
 ) -> anyhow::Result<()> {
     // It comes with the library that resolves the names.
     let Some(_) = tools::find("haproxy")? else { return Ok(()) };
-    let Some(site) = Site::start_timed(Timings::Short, brokers, STEADY, STEADY)? else { return Ok(()) };
+    let settings = [STEADY, &[PROMPT_RETENTION]].concat();
+    let Some(site) = Site::start_timed(Timings::Short, brokers, &settings, &settings)? else { return Ok(()) };
     site.run(|site| {
         add_logins(site)?;
         site.variables = Authority::create(site.clusters.folder())?.variables();

@@ -18,6 +18,8 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_protocol::protocol::Request;
+use verbatim_tests::gateway::Timings;
+use verbatim_tests::kafka::PROMPT_RETENTION;
 use verbatim_tests::migration::live::{Pipeline, Plain};
 use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
 use verbatim_tests::prometheus::Prometheus;
@@ -41,7 +43,9 @@ struct Test {
 #[test]
 fn each_name_has_one_owner() -> anyhow::Result<()> {
     let (Some(kcat), Some(_)) = (tools::find("kcat")?, tools::find("streams-count")?) else { return Ok(()) };
-    let Some(site) = Plain::start(2, [Duration::ZERO; 2])? else { return Ok(()) };
+    let Some(site) = Plain::start_timed(Timings::Short, 2, [Duration::ZERO; 2], &[PROMPT_RETENTION])? else {
+        return Ok(());
+    };
     let mut test = Test { site, kcat };
     let lost = test.run().and_then(|()| test.lose_the_new_cluster());
     lost.and_then(|()| test.plan_the_next_attempt()).beside("the gateway", || test.site.gateway.log())

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use verbatim_tests::gateway::{Gateway, free_ports};
+use verbatim_tests::kafka::PROMPT_RETENTION;
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::migration::live::{Pipeline, Plain};
 use verbatim_tests::{BesideLog as _, programs, tools};
@@ -34,7 +35,9 @@ fn a_pipeline_outlasts_the_upgrade_from_0_6_0() -> anyhow::Result<()> {
 
 fn upgrade(program: &str, mixture: Mixture) -> anyhow::Result<()> {
     let Some(release) = tools::find(program)? else { return Ok(()) };
-    let Some(mut site) = Plain::start_with(1, [Duration::ZERO; 2], &[])? else { return Ok(()) };
+    let Some(mut site) = Plain::start_with(1, [Duration::ZERO; 2], &[PROMPT_RETENTION])? else {
+        return Ok(());
+    };
     let [source, target] = site.clusters.each_ref().map(|one| one.bootstrap());
     let today = programs::verbatim()?;
     let front = site.gateway.address();
