@@ -9,6 +9,8 @@ except for these:
 - A move changes leaders and coordinators, after which librdkafka does not repeat a deletion. So new clients delete records and groups.
 - librdkafka never reaches a group's coordinator again that it has cached before that broker's restart, also without a gateway. So new
   clients reset groups, and billing is deployed again after a restart.
+- A broker that restarts can give a topic the configs of a deleted one with the same name, and so disagree with the others. So a topic
+  that is created again gets its own retention.
 - While no wave is away, gateways leave the new cluster alone. So no topic is deleted and no user is changed in that time.
 - A fail-over loses the records that it names, and groups may then read records twice.
 
@@ -81,6 +83,8 @@ class Life:
         del self.topics[topic]
         self.compare()
         self.create(topic)
+        self.compare()
+        self.do("configure", topic, str(10**9))
 
     def grow(self):
         topic = self.topic()
