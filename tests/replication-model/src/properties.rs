@@ -49,20 +49,28 @@ pub fn violated(before: &State, state: &State, scene: &Scene) -> Option<Violatio
     if unchanged && before.replicas.iter().zip(replicas).all(same) {
         return None;
     }
-    let logs =
-        replicas.iter().map(|replica| &replica.log).chain(state.reader.iter().map(|reader| &reader.log));
-    let logs = logs.chain([&state.source.log]);
-    for (place, log) in logs.clone().enumerate() {
+    let steps = logs(before, scene).zip(logs(state, scene));
+    let deleted = state.source.deleted;
+    for (place, (former, log)) in steps.clone().enumerate() {
         if (log.start..log.end).any(|at| log.batch(at).is_some_and(|batch| batch.offset() != at)) {
             return Some(Violation::Duplicated);
         }
-        if logs.clone().skip(place + 1).any(|other| spliced(log, other, state.source.deleted)) {
+        // An election that replaces deleted offsets lowers `deleted`, but did not cause what differed among them before.
+        let splices =
+            |(former_other, other)| spliced(log, other, deleted) && !spliced(former, former_other, deleted);
+        if steps.clone().skip(place + 1).any(splices) {
             return Some(Violation::Spliced);
         }
     }
     let stock = replicas.iter().zip(scene.kinds).filter(|(_, kind)| **kind == Kind::Stock);
     let wrong = stock.into_iter().any(|(replica, _)| !describes(&replica.epochs, &replica.log));
     wrong.then_some(Violation::WrongEpochs)
+}
+
+/// Returns the logs of the replicas, the consumer and the source.
+fn logs<'a>(state: &'a State, scene: &Scene) -> impl Iterator<Item = &'a Log> + Clone + use<'a> {
+    let replicas = state.replicas[..scene.kinds.len()].iter().map(|replica| &replica.log);
+    replicas.chain(state.reader.iter().map(|reader| &reader.log)).chain([&state.source.log])
 }
 
 /// Returns true if a log has all records of the source below `end` that the source has never deleted.

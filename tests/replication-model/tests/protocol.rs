@@ -112,3 +112,22 @@ fn every_property_can_be_violated() {
         assert_eq!(last, Some(violation), "{}", trace::print(&scene, &trace::parse(text).expect("steps")));
     }
 }
+
+/// The paused host has a diverged batch at an offset that the source deletes, and appends the next one. Only the soak has enough
+/// faults for the second election, which replaces that offset and changes no replica.
+#[test]
+fn an_election_does_not_splice_the_offsets_that_it_replaces() {
+    let Sound { scene, .. } =
+        SOUND.iter().find(|sound| sound.scene.name == "falling-start").expect("the scene");
+    let scene = Scene { faults: scene.faults + 1, ..*scene };
+    let text = "fetch node=1 leader=0\nalter leader=0 node=1\npause node=0\nwrite node=0\n\
+        source-election kept=0 epoch=2 end=2\nlearn node=1\nwrite node=1\nsource-retention\nwrite node=0\nwrite node=1\n\
+        source-election start=0 kept=0 epoch=3 end=2";
+    let mut state = scene.start();
+    for action in trace::parse(text).expect("steps") {
+        let turn = scene.turn(&state, action);
+        assert_eq!(turn.violation, None, "{action:?}");
+        state = turn.state;
+    }
+    assert_eq!(format!("{:?} {:?}", state.replica(0).log, state.replica(1).log), "0[1 2]2 0[2 2]2");
+}
