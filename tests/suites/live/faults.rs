@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use verbatim_fakes::Random;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
-use verbatim_tests::kafka::Kafka;
+use verbatim_tests::kafka::{Kafka, PROMPT_RETENTION};
 use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site};
 use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
@@ -60,7 +60,7 @@ fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
 #[ignore = "long: 72 faults between clusters of three brokers, or of one with VERBATIM_BROKERS=1"]
 fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
     let brokers = setting("VERBATIM_BROKERS", 3)?;
-    let settings = ["controllers=all", "broker.session.timeout.ms=9000"];
+    let settings = ["controllers=all", "broker.session.timeout.ms=9000", PROMPT_RETENTION];
     let Some(site) = Site::start(brokers.try_into()?, &settings, &settings)? else { return Ok(()) };
     // The lengths have no common divisor, so each pair occurs once.
     let cases = FAULTS.into_iter().cycle().zip(STEPS.into_iter().cycle()).take(FAULTS.len() * STEPS.len());
