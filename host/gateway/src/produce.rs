@@ -4,6 +4,7 @@ pub(crate) mod continued;
 pub(crate) mod detours;
 mod enlarged;
 mod judged;
+mod log_ends;
 pub(crate) mod refused_batches;
 pub(crate) mod retries;
 mod sequences;

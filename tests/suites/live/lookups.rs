@@ -1,4 +1,5 @@
-//! After a switch, writes do not queue behind a DescribeProducers request for each producer and partition.
+//! After a switch, no batch overtakes its producer's first one. Writes still do not queue behind a DescribeProducers request for each
+//! producer and partition.
 
 use super::raw::{NOT_LEADER_OR_FOLLOWER, Producer};
 use crate::gateway::wire::{Wire, codes, name};
@@ -8,10 +9,14 @@ use std::time::Duration;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::clock::now_ms;
-use verbatim_protocol::messages::ProduceRequest;
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_tests::bench;
+use verbatim_protocol::messages::{CreateTopicsRequest, ListOffsetsRequest, ProduceRequest};
+use verbatim_tests::client::Client;
+use verbatim_tests::migration::PATIENCE;
 use verbatim_tests::migration::live::Plain;
+use verbatim_tests::{bench, responses, wait_for};
 
 const TOPIC: &str = "wide";
 const PRODUCERS: usize = 24;
@@ -20,6 +25,7 @@ const ALL: Range<i32> = 0..20;
 const REFUSING: Range<i32> = 0..1;
 const STORING: Range<i32> = 1..ALL.end;
 const VERSION: i16 = 9;
+const REQUEST_TIMED_OUT: i16 = 7;
 const MESSAGE_TOO_LARGE: i16 = 10;
 
 #[test]
@@ -60,6 +66,59 @@ fn continuing_producers_need_few_lookups_and_keep_their_order() -> anyhow::Resul
         }
     }
     Ok(())
+}
+
+/// A leader describes a producer whose first batch it alone has. The next leader would accept the second batch without the first.
+#[test]
+fn a_batch_waits_until_the_first_one_is_replicated() -> anyhow::Result<()> {
+    let Some(mut site) = Plain::start_with(2, [Duration::ZERO; 2], &[])? else { return Ok(()) };
+    let topic =
+        CreatableTopic::default().with_name(name(TOPIC)).with_num_partitions(2).with_replication_factor(2);
+    bench::client(site.active())?
+        .call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
+    let mut wires = [Wire::connect(site.gateway.broker(1)?)?, Wire::connect(site.gateway.broker(2)?)?];
+    let producer = Producer::start(&mut wires[0], None, 0)?;
+    for (index, wire) in led_partitions(&site)?.into_iter().zip(&mut wires) {
+        write_patiently(wire, &producer, index, 0)?;
+    }
+    site.end_switch(site.migrate("--yes")?)?;
+
+    let [index, _] = led_partitions(&site)?;
+    let [wire, _] = &mut wires;
+    let [_, new] = &mut site.clusters;
+    let leader = Client::connect(*new.addresses().first().context("no broker")?)?;
+    new.freeze(2, true)?;
+    let first = request(&producer, index..index + 1, 1, |_| 1)?.with_timeout_ms(100);
+    let first = wire.send(VERSION, &first)?;
+    expect(wire, first, index..index + 1, REQUEST_TIMED_OUT)?;
+    let second = wire.send(VERSION, &request(&producer, index..index + 1, 2, |_| 1)?)?;
+    std::thread::sleep(Duration::from_secs(3));
+    ensure!(log_end(&leader, index)? == 2, "the second batch was forwarded");
+    new.freeze(2, false)?;
+    wire.receive::<ProduceRequest>(VERSION, second)?;
+    write_patiently(wire, &producer, index, 2)?;
+    ensure!(log_end(&leader, index)? == 3);
+    Ok(())
+}
+
+/// Returns the partition that each of the two brokers leads.
+fn led_partitions(site: &Plain) -> anyhow::Result<[i32; 2]> {
+    let brokers = site.active().addresses();
+    let (leader, _) = wait_for("leader", PATIENCE, || Ok(responses::leader(&brokers, (TOPIC, 0)).ok()))?;
+    Ok(if brokers.first() == Some(&leader) { [0, 1] } else { [1, 0] })
+}
+
+/// Returns the end of the leader's log, including what is not replicated.
+fn log_end(leader: &Client, index: i32) -> anyhow::Result<i64> {
+    let latest = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
+    let topic = ListOffsetsTopic::default().with_name(name(TOPIC)).with_partitions(vec![latest]);
+    let response =
+        leader.call(&ListOffsetsRequest::default().with_replica_id((-2).into()).with_topics(vec![topic]))?;
+    Ok(response.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.offset)
+}
+
+fn write_patiently(wire: &mut Wire, producer: &Producer, index: i32, sequence: i32) -> anyhow::Result<()> {
+    wait_for("acknowledgement", PATIENCE, || Ok(write(wire, producer, index..index + 1, sequence, 0).ok()))
 }
 
 /// Sends the second batches before the first ones are answered.

@@ -1,6 +1,7 @@
 //! What the leaders have shown about the producers that continue after a switch.
 
 mod lookups;
+pub(crate) mod replicated;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub(crate) struct Key {
 pub(crate) enum Progress {
     /// The producer's first batch after the switch has been expected since this time, and may not be stored yet.
     Awaited(Instant),
-    /// The new leader knows the producer, and checks its sequence numbers itself.
+    /// All in-sync replicas have a batch of the producer, so each leader checks its sequence numbers itself.
     Begun,
     /// The sequences from before the switch no longer matter: they are about to wrap around, or the topic was created
     /// again.

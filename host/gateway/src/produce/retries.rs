@@ -12,19 +12,13 @@ use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
 use verbatim_client::committed::failure;
 use verbatim_client::fetch::{FetchOnce, FetchPosition};
 use verbatim_client::table::offset;
-use verbatim_protocol::ErrorCode;
-use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 pub(crate) use self::search::{Found, Search, distance};
+use super::log_ends::{self, End, POLL};
 
 /// The time for finding out which batches of a request are stored, and the usual limit of the bytes that are read for each.
 pub(crate) const LOOK_MAX: Duration = Duration::from_secs(10);
 pub(crate) const SEARCH_BYTES_MAX: usize = 64 << 20;
-/// The replica ids with which ListOffsets returns the high watermark, and the end of the leader's log.
-const CONSUMER: i32 = -1;
-const DEBUGGER: i32 = -2;
-const LATEST: i64 = -1;
 /// The search goes backwards in steps of offsets. Each step must be read completely, so steps grow only while they have
 /// few bytes.
 const FIRST_STEP: i64 = 16;
@@ -60,10 +54,10 @@ impl Log<'_> {
         }
         // All further answers must come from one leader.
         let epoch = self.cluster.partition(self.partition, true).await?.leader_epoch;
-        let mut end = self.latest(epoch, DEBUGGER).await?;
+        let mut end = log_ends::of(self.cluster, self.partition, epoch, End::Log).await?;
         let mut step = FIRST_STEP;
-        while self.latest(epoch, CONSUMER).await? < end {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        while log_ends::of(self.cluster, self.partition, epoch, End::HighWatermark).await? < end {
+            tokio::time::sleep(POLL).await;
         }
         let start = offset(self.cluster, self.partition, At::Earliest).await?;
         while end > start && search.continues_after(earlier) {
@@ -89,26 +83,5 @@ impl Log<'_> {
             step = if bytes < STEP_BYTES { step.saturating_mul(4) } else { (step / 2).max(1) };
         }
         Ok(())
-    }
-
-    async fn latest(&self, epoch: i32, replica: i32) -> Result<i64, ClusterError> {
-        let asked = ListOffsetsPartition::default()
-            .with_partition_index(self.partition.index)
-            .with_current_leader_epoch(epoch)
-            .with_timestamp(LATEST);
-        let topic = ListOffsetsTopic::default()
-            .with_name(TopicName(self.partition.topic.clone().into()))
-            .with_partitions(vec![asked]);
-        let request = ListOffsetsRequest::default().with_replica_id(replica.into()).with_topics(vec![topic]);
-        let read = |response: ListOffsetsResponse| {
-            let found = response
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .next()
-                .ok_or(ErrorCode::RequestTimedOut.number())?;
-            if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
-        };
-        self.cluster.call_leader("ListOffsets", self.partition, 4, |_, _| request.clone(), read).await
     }
 }

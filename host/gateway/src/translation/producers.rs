@@ -10,6 +10,7 @@ mod place;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 use verbatim_batch::Header;
@@ -24,8 +25,8 @@ use verbatim_switch::{Era, Eras, Participant};
 
 use self::place::{Batch, Place};
 use crate::messages::{by_partition, field};
-use crate::produce::continued::{Continued, Key, Progress};
-use crate::produce::retries::distance;
+use crate::produce::continued::{Continued, Key, Progress, replicated};
+use crate::produce::retries::{LOOK_MAX, distance};
 use crate::produce::{Answer, RefusedBatches};
 use crate::upstream::pool::Pool;
 
@@ -138,7 +139,9 @@ async fn answer(switch: &Participant, continued: &Continued, era: &Era, batch: &
     }
     let known = match Box::pin(ask_leader(continued, era, batch)).await {
         Ok(known) => known,
-        Err(ClusterError::Unknown(_)) => return Some(Answer::error(ErrorCode::UnknownTopicOrPartition)),
+        Err(error) if matches!(error.downcast_ref(), Some(ClusterError::Unknown(_))) => {
+            return Some(Answer::error(ErrorCode::UnknownTopicOrPartition));
+        }
         Err(_) => return Some(Answer::error(again)),
     };
     match (batch.place, known) {
@@ -157,14 +160,12 @@ async fn answer(switch: &Participant, continued: &Continued, era: &Era, batch: &
 }
 
 /// Returns the producer of a batch as its leader knows it, and notes its progress.
-async fn ask_leader(
-    continued: &Continued,
-    era: &Era,
-    batch: &Batch,
-) -> Result<Option<Producer>, ClusterError> {
+async fn ask_leader(continued: &Continued, era: &Era, batch: &Batch) -> anyhow::Result<Option<Producer>> {
     let cluster = &era.link.cluster;
     let key = batch.key(era);
-    let known = cluster.producers(&batch.partition).await?.into_iter().find(|one| one.id == key.producer);
+    let leader = cluster.partition(&batch.partition, true).await?.leader;
+    let mut found = replicated::producers(era, leader, [key.clone()].into(), LOOK_MAX).await?;
+    let known = found.remove(&key).context("the leader has not confirmed its producers")?;
     let has_wrapped = known.as_ref().is_some_and(|known| {
         known.epoch == i32::from(batch.header.producer_epoch)
             && known.last_sequence >= 0

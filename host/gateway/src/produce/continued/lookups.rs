@@ -12,12 +12,14 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use verbatim_switch::{Era, Ignored as _};
 
-use super::{Continued, Key, Progress};
+use super::{Continued, Key, Progress, replicated};
 
 /// A little longer than the time limit of a request, so that the connection to a silent broker is given up first.
 const WAIT_MAX: Duration = Duration::from_secs(6);
 /// The first round may ask a former leader, or share the request of a caller that is dropped.
 const ROUNDS: usize = 2;
+/// Is short, because the other lookups at this leader wait. A slower partition gets a lookup of its own.
+const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The lookups at one leader. Those that arrive during a request share the next one.
 #[derive(Default)]
@@ -57,17 +59,10 @@ impl Continued {
             return;
         }
         let keys = std::mem::take(&mut *lookups.wanted.lock());
-        let partitions = BTreeSet::from_iter(keys.iter().map(|key| key.partition.clone()));
-        let described = era.link.producers_at(leader, Vec::from_iter(partitions)).await;
-        let described = described.ignored("a leader has not described its producers").unwrap_or_default();
-        for (partition, (_, producers)) in described.into_iter().filter(|(_, (code, _))| *code == 0) {
-            let mut key = Key { era: era.number, producer: -1, partition };
-            for producer in producers {
-                key.producer = producer.id;
-                if keys.contains(&key) {
-                    self.advance(key.clone(), Progress::Begun);
-                }
-            }
+        let found = replicated::producers(era, leader, keys, REPLICATED_WITHIN).await;
+        let found = found.ignored("a leader has not described its producers").unwrap_or_default();
+        for (key, _) in found.into_iter().filter(|(_, producer)| producer.is_some()) {
+            self.advance(key, Progress::Begun);
         }
     }
 }
