@@ -43,6 +43,7 @@ pub mod reader;
 mod speculation;
 #[doc(hidden)]
 pub mod table;
+mod topic_ids;
 
 use std::pin::Pin;
 

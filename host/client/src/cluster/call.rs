@@ -13,6 +13,7 @@ use super::types::{ClusterError, Partition, PartitionInfo, is_passing};
 use super::{Cluster, Topics};
 use crate::cluster::combinable::Combinable;
 use crate::cluster::combiner::Combiner;
+use crate::topic_ids;
 
 /// The first version of Metadata (Kafka 2.4) whose leader epochs are current while a partition is reassigned (KAFKA-9212).
 const RELIABLE_EPOCHS_FROM: i16 = 9;
@@ -306,7 +307,7 @@ pub(crate) fn version_of<R: RequestBody>(
     connection: &Connection,
     version_min: i16,
 ) -> Result<i16, ClientError> {
-    connection.versions().highest(R::KEY, version_min, R::KEY.api().max)
+    connection.versions().highest(R::KEY, version_min, topic_ids::version_max(connection, R::KEY))
 }
 
 /// Converts a response with a retriable error code to a fault.

@@ -25,12 +25,8 @@ use verbatim_protocol::tag::{AnswerTag, PRODUCE_VERSION_MIN, RequestTag, answer_
 use super::ExactError;
 use super::failure::{Class, TargetState, class};
 use super::write::Target;
+use crate::topic_ids::{self, IDS_FROM};
 pub(super) use topics::Topics;
-
-/// The first Produce version with topic ids.
-pub(super) const IDS_FROM: i16 = 13;
-/// The first Metadata version that returns topic ids.
-const TELLS_IDS_FROM: i16 = 10;
 
 /// The result of a check.
 #[derive(Debug)]
@@ -67,8 +63,7 @@ impl From<ClientError> for Stop {
 /// Returns the Produce version for exact writes on this connection, or `None` if the broker has no version
 /// with tagged fields. Prefers topic ids, which reveal a re-created topic.
 pub(super) fn produce_version(connection: &Connection) -> Option<i16> {
-    let tells_ids = connection.version_of(ApiKey::Metadata).is_ok_and(|version| version >= TELLS_IDS_FROM);
-    let max = if tells_ids { IDS_FROM } else { IDS_FROM.saturating_sub(1) };
+    let max = topic_ids::version_max(connection, ApiKey::Produce).min(IDS_FROM);
     connection.versions().highest(ApiKey::Produce, PRODUCE_VERSION_MIN, max).ok()
 }
 

@@ -19,12 +19,13 @@ use verbatim_protocol::messages::ProduceResponse;
 use verbatim_protocol::messages::produce_request::TopicProduceData;
 use verbatim_protocol::messages::produce_response::PartitionProduceResponse;
 
-use super::check::{self, Checked, IDS_FROM, Topics};
+use super::check::{self, Checked, Topics};
 use super::failure::TargetState;
 use super::queue::{PartitionQueue, Purpose};
 use super::request::Due;
 use super::write::{Call, Target};
 use super::{Config, ExactError};
+use crate::topic_ids::IDS_FROM;
 
 /// Maximum number of partitions in one request. The host limits the total size of a request.
 const PARTITIONS_MAX: usize = 1_000;

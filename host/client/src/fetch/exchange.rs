@@ -20,6 +20,7 @@ use crate::cluster::combiner::Combiner;
 use crate::cluster::types::Formats;
 use crate::cluster::{Partition, is_passing};
 use crate::exact_producer::EpochEnd;
+use crate::topic_ids::IDS_FROM;
 
 /// The lowest supported version: the first one with record batches.
 const VERSION_MIN: i16 = 4;
@@ -27,8 +28,6 @@ const VERSION_MIN: i16 = 4;
 const FENCED_FROM: i16 = 9;
 /// The first version with the last fetched epoch, which detects truncation.
 const TRUNCATION_FROM: i16 = 12;
-/// The first version with topic ids.
-const IDS_FROM: i16 = 13;
 /// The longest throttle time that is respected.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 

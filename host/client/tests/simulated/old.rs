@@ -1,5 +1,6 @@
 //! Tests the behaviour of old versions of Kafka, and of remote storage.
 
+use std::sync::atomic::{AtomicI16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use verbatim_client::fetch::{FetchConfig, FetchOnce, Fetcher, Stop};
 use verbatim_client::reader::{Isolation, ReadErrorKind, Reader, ReaderConfig, Seek};
 use verbatim_fakes::brokers::{Brokers, only, recreate};
 use verbatim_fakes::log::Log;
+use verbatim_protocol::messages::FetchRequest;
 
 use crate::{cluster, fetch_config, fetcher, partition, place, read_to, stop};
 
@@ -69,6 +71,21 @@ async fn a_first_topic_id_is_no_other_topic_unless_the_batches_differ() {
         } else {
             read_to(&mut followed, 5).await;
         }
+    }
+}
+
+#[tokio::test]
+async fn requests_have_names_if_metadata_tells_no_topic_ids() {
+    for (metadata, has_ids) in [(9, false), (10, true)] {
+        let brokers = Brokers::start(1, vec![Log::new(1)]).await;
+        brokers.state().metadata_version_max = metadata;
+        let sent = AtomicI16::new(0);
+        let build = |_: &_, version| {
+            sent.store(version, Ordering::Relaxed);
+            FetchRequest::default()
+        };
+        cluster(&brokers).call_leader("Fetch", &partition(0), 4, build, |_| Ok(())).await.unwrap();
+        assert_eq!(sent.into_inner() >= 13, has_ids, "Metadata {metadata}");
     }
 }
 
