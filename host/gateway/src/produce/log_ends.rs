@@ -8,6 +8,8 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
+use super::is_final;
+
 /// The pause between two questions for a high watermark.
 pub(super) const POLL: Duration = Duration::from_millis(20);
 /// The first version of ListOffsets with leader epochs.
@@ -26,6 +28,15 @@ impl End {
         match self {
             Self::Log => -2,
             Self::HighWatermark => -1,
+        }
+    }
+
+    /// A service that refuses debuggers must not stop producers for good, so any high watermark reaches the end of its log.
+    fn read(self, code: i16, offset: i64) -> Option<i64> {
+        match self {
+            _ if code == 0 => Some(offset),
+            Self::Log if is_final(code) => Some(0),
+            _ => None,
         }
     }
 }
@@ -60,11 +71,9 @@ pub(super) async fn at(
     let response =
         cluster.call_broker(leader, "ListOffsets", FENCED_FROM, &request(epochs, end), |_| 0).await?;
     for topic in response.topics {
-        for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
-            ends.insert(
-                Partition { topic: topic.name.to_string(), index: found.partition_index },
-                found.offset,
-            );
+        for found in topic.partitions {
+            let partition = Partition { topic: topic.name.to_string(), index: found.partition_index };
+            ends.extend(end.read(found.error_code, found.offset).map(|offset| (partition, offset)));
         }
     }
     Ok(ends)
@@ -83,4 +92,18 @@ fn request(epochs: &BTreeMap<Partition, i32>, end: End) -> ListOffsetsRequest {
         ListOffsetsTopic::default().with_name(TopicName(name.clone().into())).with_partitions(partitions)
     });
     ListOffsetsRequest::default().with_replica_id(end.replica_id().into()).with_topics(topics.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_refusal_of_the_log_end_counts_as_an_answer() {
+        let read = |code: ErrorCode| [End::Log, End::HighWatermark].map(|end| end.read(code.number(), -1));
+        assert_eq!(read(ErrorCode::InvalidRequest), [Some(0), None]);
+        assert_eq!(read(ErrorCode::NotLeaderOrFollower), [None, None]);
+        assert_eq!(read(ErrorCode::UnknownLeaderEpoch), [None, None]);
+        assert_eq!(End::Log.read(0, 7), Some(7));
+    }
 }
