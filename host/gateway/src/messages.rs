@@ -1,6 +1,7 @@
 //! Reads and changes Kafka's messages, mostly without decoding them. Makes no request.
 
 pub(crate) mod api;
+pub(crate) mod conversion;
 pub(crate) mod field;
 pub(crate) mod items;
 pub(crate) mod versions;

@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::process::Command;
 use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -28,6 +29,7 @@ const OLDER: [&str; 6] = [
     "broker.session.timeout.ms=60000",
 ];
 const JAVA: (&str, &str) = ("apache-kafka-java", "4.4.0");
+const LIBRDKAFKA: (&str, &str) = ("librdkafka", "2.16.0");
 const SARAMA: (&str, &str) = ("sarama", "v1.38.1");
 /// A version of ListOffsets that only the source has, and the highest one of the target.
 const LATEST: i16 = 10;
@@ -85,6 +87,15 @@ impl Scene {
         logger.call(LATEST, &ListOffsetsRequest::default())?;
         self.migrate("--yes")?.end(0)?;
         work(logger, "logs")?;
+        // librdkafka would repeat this request in the same version, so its connection stays open.
+        let end = ListOffsetsPartition::default().with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(name("logs")).with_partitions(vec![end]);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let listed = self.connect("logger", LIBRDKAFKA)?.call(LATEST, &request)?.topics;
+        ensure!(
+            listed.iter().flat_map(|topic| &topic.partitions).map(|one| one.offset).eq([4]),
+            "{listed:?}"
+        );
         logger.send(LATEST, &ListOffsetsRequest::default())?;
         ensure!(logger.ends());
         let logger = &mut self.connect("logger", JAVA)?;

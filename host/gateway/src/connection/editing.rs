@@ -8,6 +8,7 @@ use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::Limits;
 use verbatim_protocol::{RequestBody, Response, messages, response};
 
+use crate::messages::conversion::Conversion;
 use crate::upstream::forwarded::Forwarded;
 
 /// Adds the results for the topics that the broker has not seen.
@@ -52,6 +53,14 @@ pub(super) fn raised<R: RequestBody<Response: Encodable>>(
 ) -> Result<Bytes, Closed> {
     let Some(version) = lowered else { return Ok(frame) };
     encoded::<R>(request, &response::decode::<R>(version, frame, Limits::RESPONSE).map_err(Closed::because)?)
+}
+
+/// Does the same for a request that was converted before all other steps.
+pub(super) fn in_clients_version(conversion: Option<&Conversion>, frame: Bytes) -> Result<Bytes, Closed> {
+    match conversion {
+        Some(conversion) => conversion.raise(frame).map_err(Closed::because),
+        None => Ok(frame),
+    }
 }
 
 pub(super) fn decoded<R: RequestBody>(request: &Forwarded<'_>, frame: Bytes) -> Result<R::Response, Closed> {

@@ -295,12 +295,14 @@ impl<'a> Forwarder<'a> {
         let may_create_topics = ticket.may_create_topics;
         let Some(pass) = self.admit(ticket).await? else { return Ok(()) };
         let eras = Arc::clone(&pass.eras);
+        let conversion = self.convert_offsets(&pass, shapes, &mut frame, &mut request);
         leader_epochs::for_cluster(&eras, &mut request);
         let principal = self.session.client.principal.name();
         let resuming = own_id.and_then(|id| eras.all().rev().find_map(|era| era.resuming(&id, principal)));
         let clusters = BTreeSet::from_iter(pass.subject.eras(&eras).map(|era| eras.is_away(era)));
         if clusters.len() < 2 && (api.destination == Destination::Coordinator || resuming.is_some()) {
-            return Box::pin(self.exchange((api, frame.version, shapes), &pass, resuming, request)).await;
+            let kind = (api, frame.version, shapes);
+            return Box::pin(self.exchange(kind, &pass, resuming, request, conversion)).await;
         } else if resuming.is_some() && api.key == api::LIST_OFFSETS {
             return Err(Closed::because("it resets positions by outdated metadata"));
         } else if api.key == api::FETCH && eras.are_several() {
@@ -310,6 +312,7 @@ impl<'a> Forwarder<'a> {
             topic_ids::for_cluster(&shared.clusters.switch.directory, &eras, Location::Home, &mut request);
         }
         let mut sent = Forwarded::new(api, &frame, Arc::clone(&eras), Some(pass.clone()));
+        sent.conversion = conversion;
         sent.kind = match api.key {
             api::METADATA => Kind::Metadata { may_create_topics },
             api::LIST_OFFSETS => Kind::ListOffsets(Searches::of(&eras, &request)),

@@ -24,7 +24,7 @@ use verbatim_protocol::shape::addresses;
 use verbatim_protocol::{ApiKey, response};
 use verbatim_switch::{Location, Operation};
 
-use super::editing::{edited, raised, with_withheld};
+use super::editing::{edited, in_clients_version, raised, with_withheld};
 use super::{hidden_addresses, parts};
 use crate::brokers::BrokerId;
 use crate::clients::throttling::Throttling;
@@ -274,7 +274,7 @@ impl<'a> Responder<'a> {
             frame = response.into_frame();
         }
         let frame = with_withheld(request, self.edit(request, frame, is_late)?)?;
-
+        let frame = in_clients_version(request.conversion.as_deref(), frame)?;
         self.write(framed(frame)).await;
         Ok(())
     }

@@ -13,6 +13,7 @@ use verbatim_switch::{Eras, Pass, Resource};
 use crate::brokers::BrokerId;
 use crate::clients::ends::BatchLengths;
 use crate::messages::api::Api;
+use crate::messages::conversion::Conversion;
 use crate::produce::continued::Key;
 use crate::produce::detours::Detour;
 use crate::produce::{Enlarged, RefusedBatches, Sequences};
@@ -33,6 +34,8 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) is_rerouted: bool,
     /// The results for the topics that the gateway has taken out of it.
     pub(crate) withheld: Option<Box<Response>>,
+    /// Is set if `version` is not the client's.
+    pub(crate) conversion: Option<Box<Conversion>>,
     pub(crate) kind: Kind<'a>,
 }
 
@@ -93,6 +96,7 @@ impl<'a> Forwarded<'a> {
             source: Source::Brokers(Vec::new()),
             is_rerouted: false,
             withheld: None,
+            conversion: None,
             kind: Kind::Other,
         }
     }

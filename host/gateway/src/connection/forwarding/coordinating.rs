@@ -6,7 +6,9 @@ use verbatim_protocol::shape::fields::{Fields, Shapes};
 use verbatim_switch::{Era, Pass, Resuming, only_while};
 
 use super::{Forwarder, upstream, whole};
+use crate::connection::editing::in_clients_version;
 use crate::messages::api::Api;
+use crate::messages::conversion::Conversion;
 use crate::translation::{Exchange, leader_epochs, topic_ids};
 use crate::upstream::NO_LEASE;
 
@@ -17,15 +19,16 @@ impl Forwarder<'_> {
         pass: &Pass,
         resuming: Option<Resuming<'_>>,
         request: Fields,
+        conversion: Option<Box<Conversion>>,
     ) -> Result<(), Closed> {
         let response = match pass.subject.eras(&pass.eras).next() {
             Some(era) => self.exchange_at(era, kind, pass, resuming.as_ref(), request).await?,
             None => Box::pin(self.exchange_anywhere(kind, pass, resuming.as_ref(), request)).await?,
         };
-        match response {
-            Some(response) => self.respond(response).await,
-            None => Ok(()),
-        }
+        let Some(response) = response else { return Ok(()) };
+        let response = whole(in_clients_version(conversion.as_deref(), response)?);
+        self.shared.counters.response_bytes.add(response.len());
+        self.respond(response).await
     }
 
     /// Serves a request without names, such as that for the id of an idempotent producer. Either cluster can answer it.
@@ -46,7 +49,7 @@ impl Forwarder<'_> {
         Box::pin(self.exchange_at(&pass.eras.rest, kind, pass, resuming, request)).await
     }
 
-    /// Returns the frame for the client, unless it has gone.
+    /// Returns the response, unless the client has gone.
     async fn exchange_at(
         &mut self,
         era: &Era,
@@ -94,10 +97,8 @@ impl Forwarder<'_> {
             .map_err(|error| Closed::because(format!("{error:#}")))?;
         shared.outcomes().note_exchanged(&self.noted_as, api, (pass, era), &response);
         leader_epochs::for_client(eras, key, &mut response);
-        let response = whole(response.into_frame());
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(bytes);
-        shared.counters.response_bytes.add(response.len());
-        Ok(Some(response))
+        Ok(Some(response.into_frame()))
     }
 }
