@@ -7,7 +7,9 @@ mod site;
 
 use anyhow::{Context as _, ensure};
 use verbatim_fakes::{Random, seeds};
+use verbatim_protocol::ApiKey;
 use verbatim_tests::announce;
+use verbatim_tests::service::Profile;
 
 use self::clients::{CONSUMER_PROTOCOL, CURRENT, Kind, LARGE, OLD, SARAMA_1_38, TRANSACTIONS};
 use self::oracle::{Outcome, Trial, Verdict};
@@ -36,6 +38,18 @@ fn current_clients_get_the_versions_of_the_cluster_that_they_use() -> anyhow::Re
     for row in trial.switch()? {
         let expected = if CONSUMER_PROTOCOL.contains(&row.kind) { Verdict::WillFail } else { Verdict::Works };
         ensure!(row.verdict == expected, "{row}");
+    }
+    Ok(())
+}
+
+/// A proxy or a service can lower single APIs, so that their versions never occur together in Kafka.
+#[test]
+fn clients_move_to_a_target_whose_versions_are_of_different_releases() -> anyhow::Result<()> {
+    let versions = &[(ApiKey::Metadata, 9), (ApiKey::OffsetFetch, 7), (ApiKey::JoinGroup, 6)];
+    let clusters = start_restricted(Profile { versions, ..Profile::default() }, &[])?;
+    let Some(mut trial) = Trial::start(clusters, &[Kind::plain("librdkafka")])? else { return Ok(()) };
+    for row in trial.switch()? {
+        ensure!((row.verdict, row.outcome) == (Verdict::Works, Outcome::Works), "{row}");
     }
     Ok(())
 }
@@ -70,13 +84,7 @@ fn all_clients_move_to_a_target_with_random_restrictions() -> anyhow::Result<()>
     for seed in seeds(8) {
         let Restrictions { profile, settings, description } = Restrictions::draw(&mut Random::new(seed));
         announce(&format!("matrix: replay with VERBATIM_SEED={seed}; the target has {description}"));
-        let clusters = site::start_both(
-            |id| Cluster::start(Version::V4_4, &[id]),
-            |id| {
-                let cluster = Cluster::start(Version::V4_4, &[&settings[..], &[id]].concat())?;
-                cluster.map(|cluster| cluster.behind(profile)).transpose()
-            },
-        )?;
+        let clusters = start_restricted(profile, &settings)?;
         let kinds = all_at(Version::V4_4, &[&CONSUMER_PROTOCOL[..], &[TRANSACTIONS, LARGE]].concat());
         let Some(mut trial) = Trial::start(clusters, &kinds)? else { return Ok(()) };
         trial.switch().with_context(|| format!("VERBATIM_SEED={seed}"))?;
@@ -86,6 +94,16 @@ fn all_clients_move_to_a_target_with_random_restrictions() -> anyhow::Result<()>
 
 fn start([old, new]: [Version; 2], kinds: &[Kind]) -> anyhow::Result<Option<Trial>> {
     Trial::start(site::start_both(|id| Cluster::start(old, &[id]), |id| Cluster::start(new, &[id]))?, kinds)
+}
+
+fn start_restricted(profile: Profile, settings: &[&str]) -> anyhow::Result<Option<[Cluster; 2]>> {
+    site::start_both(
+        |id| Cluster::start(Version::V4_4, &[id]),
+        |id| {
+            let cluster = Cluster::start(Version::V4_4, &[settings, &[id]].concat())?;
+            cluster.map(|cluster| cluster.behind(profile)).transpose()
+        },
+    )
 }
 
 fn round_trip(versions: [Version; 2], further: &[Kind]) -> anyhow::Result<()> {

@@ -148,7 +148,7 @@ impl<'a> StandIn<'a> {
             .with_member_id(self.request.member_id.clone())
             .with_group_instance_id(self.request.group_instance_id.clone())
             .with_generation_id(joined.generation_id)
-            .with_protocol_type(joined.protocol_type.clone())
+            .with_protocol_type(Some(self.request.protocol_type.clone()))
             .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(assignments);
         self.link.accepted(self.connection.call(&request).await?.error_code, "group", &request.group_id)
