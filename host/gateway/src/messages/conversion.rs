@@ -76,7 +76,7 @@ fn encoded(head: &RequestHead, version: i16, request: &Request) -> Option<Bytes>
     Some(whole.slice(LENGTH_BYTES..))
 }
 
-/// An earlier version would take a later special timestamp for a time.
+/// Returns false for a later special timestamp, which an earlier version would take for a time.
 fn asks_only_for_times_and_ends(request: &ListOffsetsRequest) -> bool {
     request.topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.timestamp >= EARLIEST)
 }

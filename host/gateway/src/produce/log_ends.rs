@@ -31,7 +31,7 @@ impl End {
         }
     }
 
-    /// A service that refuses debuggers must not stop producers for good, so any high watermark reaches the end of its log.
+    /// Returns 0 for a log end that a service refuses to tell, so that producers are not stopped for good.
     fn read(self, code: i16, offset: i64) -> Option<i64> {
         match self {
             _ if code == 0 => Some(offset),
