@@ -9,7 +9,7 @@ use verbatim_engine::{
     Misconfigured, NotJoined, Slot, denied_code,
 };
 
-use crate::support::{batch, exact, exact_mirroring, fingerprint, hostile, run, tagged};
+use crate::support::{batch, exact, exact_mirroring, fingerprint, hostile, run, tagged, unhurried_hostile};
 
 /// Returns a partition with stored data. Its number selects the module's behaviour.
 fn partition(behaviour: Behaviour, judge: &mut Instance<Memory>) -> Memory {
@@ -50,8 +50,9 @@ fn failure(behaviour: Behaviour, judge: &mut Instance<Memory>) -> Failure {
 #[test]
 fn each_misbehaviour_leads_to_its_failure() {
     let mut judge = hostile().instance().unwrap();
+    let mut unhurried = unhurried_hostile().instance().unwrap();
     for behaviour in [Behaviour::Traps, Behaviour::Recurses, Behaviour::CallsAfterRefusing] {
-        let failure = failure(behaviour, &mut judge);
+        let failure = failure(behaviour, &mut unhurried);
         assert!(matches!(failure, Failure::Trap { .. }), "{behaviour:?}: {failure:?}");
     }
     for behaviour in [Behaviour::Spins, Behaviour::AsksForEver] {
@@ -59,7 +60,7 @@ fn each_misbehaviour_leads_to_its_failure() {
         assert!(matches!(failure, Failure::Deadline { .. }), "{behaviour:?}: {failure:?}");
     }
     for behaviour in [Behaviour::GrowsMemory, Behaviour::RefusesEndlessly] {
-        let failure = failure(behaviour, &mut judge);
+        let failure = failure(behaviour, &mut unhurried);
         assert!(matches!(failure, Failure::Memory { .. }), "{behaviour:?}: {failure:?}");
     }
     for behaviour in [Behaviour::RefusesTooLong, Behaviour::WritesEndlessLine] {

@@ -8,7 +8,7 @@ use verbatim_engine::{
 };
 use verbatim_policy::ExactMirroring;
 
-use crate::support::{batch, engine, exact, hostile, run, tagged};
+use crate::support::{batch, engine, exact, patient_engine, run, tagged, unhurried_hostile};
 
 /// Runs a test in threads whose stacks are smaller than a module's share. The last is that of an ordinary thread.
 fn on_small_threads(test: impl Fn() + Sync) {
@@ -74,7 +74,7 @@ fn assert_key_exhausts(module: &Module, key: &str) {
 
 #[test]
 fn an_admission_module_that_recurses_fails_one_request() {
-    let module = hostile();
+    let module = unhurried_hostile();
     on_small_threads(|| {
         let slot = Slot::new("admission", module.clone());
         let judges: [Box<dyn Judge<Memory>>; 2] =
@@ -95,7 +95,7 @@ fn an_admission_module_that_recurses_fails_one_request() {
 
 #[test]
 fn an_admission_module_may_recurse_on_replicas_and_keys() {
-    let module = hostile();
+    let module = unhurried_hostile();
     on_small_threads(|| {
         let replica = Replica { id: 6, in_sync: false, online: true };
         let joined = module.instance::<Memory>().unwrap().may_join(&replica, 0, &exact().position());
@@ -109,7 +109,7 @@ fn an_admission_module_may_recurse_on_replicas_and_keys() {
 fn a_rule_that_recurses_fails_one_request() {
     let file = recursing_rule("");
     on_small_threads(|| {
-        let rule = Module::load(&engine(), &file).unwrap();
+        let rule = Module::load(&patient_engine(), &file).unwrap();
         let memory = exact();
         let call = memory.call(tagged(&memory, (1, 0)), vec![], &run(&[batch(0, 0, 1)]));
         let admitted = Native::new(ExactMirroring).judge(call, memory);
@@ -124,7 +124,7 @@ fn a_rule_that_recurses_fails_one_request() {
 fn a_module_that_recurses_at_its_start_is_not_loaded() {
     let file = recursing_rule("(start $deep)");
     on_small_threads(|| {
-        let loaded = Module::load(&engine(), &file);
+        let loaded = Module::load(&patient_engine(), &file);
         let Err(LoadError::Failed(failure)) = loaded else { panic!("{loaded:?}") };
         assert_exhausted(&failure);
     });

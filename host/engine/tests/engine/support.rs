@@ -1,6 +1,7 @@
 //! Partitions, requests and batches for tests.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, NewRecord};
@@ -8,10 +9,18 @@ use verbatim_contract::{
     Batch, Callbacks, Description, EpochEntry, Membership, Policy, Position, ProducePath, Refusal, Replica,
     Request,
 };
-use verbatim_engine::{Engine, Limits, Memory, Module, plain_request};
+use verbatim_engine::{Budgets, Engine, EngineSettings, Limits, Memory, Module, plain_request};
 
 pub(crate) fn engine() -> Engine {
     Engine::new(Limits::default()).unwrap()
+}
+
+/// Returns an engine whose deadlines end no call before it has exhausted its stack. On a virtual machine, the first touch of
+/// the stack's pages can take longer than the default budget.
+pub(crate) fn patient_engine() -> Engine {
+    let mut budgets = Budgets::default();
+    budgets.record_time = Some(Duration::from_secs(1));
+    Engine::with_budgets(EngineSettings::default(), budgets).unwrap()
 }
 
 /// Returns the module, which is compiled once for all tests.
@@ -25,6 +34,13 @@ pub(crate) fn exact_mirroring() -> &'static Module {
 pub(crate) fn hostile() -> &'static Module {
     static MODULE: LazyLock<Module> =
         LazyLock::new(|| Module::load(&engine(), verbatim_artifact::hostile().unwrap()).unwrap());
+    &MODULE
+}
+
+/// Returns the hostile module in the [`patient_engine`].
+pub(crate) fn unhurried_hostile() -> &'static Module {
+    static MODULE: LazyLock<Module> =
+        LazyLock::new(|| Module::load(&patient_engine(), verbatim_artifact::hostile().unwrap()).unwrap());
     &MODULE
 }
 
