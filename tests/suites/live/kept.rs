@@ -36,7 +36,7 @@ fn understand(format: u8, copy_id: &str) -> anyhow::Result<()> {
     let Some(kafka) = Kafka::start()? else { return Ok(()) };
     let bootstrap = kafka.bootstrap();
     let client = bench::client(&kafka)?;
-    client.create_topic(raw::TOPIC, 1, &[])?;
+    bench::create_topic(&client, raw::TOPIC, 1)?;
     let topics = client.call(&MetadataRequest::default().with_topics(None))?.topics;
     let id = topics.first().context("no topic")?.topic_id.as_u128().to_string();
     let restore = |side| {
