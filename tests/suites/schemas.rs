@@ -11,9 +11,11 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_protocol::clock::now_ms;
 use verbatim_tests::client::{Client, Response};
+use verbatim_tests::compiled::SCHEMA_REGISTRY;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::{Kafka, STEADY};
@@ -43,6 +45,7 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
     let front = Front::start(&registry)?;
     let mut gateway =
         Gateway::start(&kafka.bootstrap(), &["--registry-config", &front.properties("wrong")?])?;
+    SCHEMA_REGISTRY.provide_in_cache(gateway.cache())?;
     let checked = mistakes_are_explained(&gateway, &front)
         .and_then(|()| real_serializers_work(&gateway, &registry, &front))
         .and_then(|()| {
@@ -66,6 +69,7 @@ fn each_record_is_checked_against_its_own_schema() -> anyhow::Result<()> {
     gateway.stop()?;
     let home = Home::new()?.arguments(&["--append-threads", "1"]);
     let host = home.start()?;
+    SCHEMA_REGISTRY.provide_in_data(&host.data())?;
     a_host_waits_for_schemas(&host, &registry).beside("the host", || host.log())?;
     for format in FORMATS {
         host.create_topic(&format!("host-{format}"), 1, &["produce.at.offset.rewrite=allow"])?;
@@ -325,6 +329,10 @@ fn tools_judge_stored_records(kafka: &Kafka, target: &Host, registry: &Registry)
     );
     fails(verbatim(line), "refuses the batch at offset 4")?;
     ensure!(Client::connect(target.address())?.latest(("protobuf", 0))?.0 == 4);
+    // Without a data folder, each mirror would compile the rule.
+    let data = TempDir::new()?;
+    SCHEMA_REGISTRY.provide_in_data(data.path())?;
+    let rule = format!("{rule} --data {}", data.path().display());
     let masking =
         "--target-config produce.at.offset.rewrite=allow --target-config schema-registry.mask.$.note=auto";
     verbatim(format!(

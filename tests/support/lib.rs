@@ -7,7 +7,7 @@ pub mod browser;
 pub mod captures;
 pub mod client;
 pub mod comparison;
-mod compiled;
+pub mod compiled;
 pub mod connect;
 pub mod distance;
 pub mod exact;

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_tests::compiled::JSON_SCHEMA;
 use verbatim_tests::gateway::{Gateway, Timings};
 use verbatim_tests::kafka::{Kafka, PROMPT_RETENTION, QUIET, STEADY};
 use verbatim_tests::migration::Migrating;
@@ -29,6 +30,7 @@ fn migrate_twice(site: &mut Plain) -> anyhow::Result<()> {
     let folder = TempDir::new()?;
     let mut pipeline = Pipeline::start(site.active(), &site.gateway.bootstrap(), &[], folder.path())?;
     bench::client(site.active())?.create_topic("checked", 1, &[])?;
+    JSON_SCHEMA.provide_in_cache(site.gateway.cache())?;
     let deploy = format!(
         r#"echo '{{"type": "object"}}' | verbatim module deploy bundled:json-schema --schema - --topics checked --gateway {}"#,
         site.gateway.address().port()

@@ -5,6 +5,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use std::time::Duration;
 use verbatim_tests::client::Client;
+use verbatim_tests::compiled::SCHEMA_REGISTRY;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, STEADY};
@@ -34,6 +35,7 @@ fn the_operator_learns_of_each_problem() -> anyhow::Result<()> {
         bench::create_topic(&broker, topic, 1)?;
     }
     let mut gateway = Gateway::start(&kafka.bootstrap(), &[])?;
+    SCHEMA_REGISTRY.provide_in_cache(gateway.cache())?;
     let desk = Desk {
         registry: Imitation::start()?,
         gateway: &gateway,

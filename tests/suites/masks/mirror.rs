@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_tests::client::Client;
+use verbatim_tests::compiled::SCHEMA_REGISTRY;
 use verbatim_tests::exact::TIMESTAMP_MS;
 use verbatim_tests::host::free_address;
 use verbatim_tests::kafka::operator::Operator;
@@ -42,6 +43,7 @@ fn a_masked_copy_works_like_a_gateway() -> anyhow::Result<()> {
         data: TempDir::new()?,
         kafka,
     };
+    SCHEMA_REGISTRY.provide_in_data(copies.data.path())?;
     copies.a_typo_is_named_and_fails_the_verification()?;
     copies.a_backlog_is_watched()?;
     copies.the_masks_of_redact_are_verified()?;

@@ -4,6 +4,7 @@ use super::{FOREVER, Folder, INVALID_RECORD, PAGE, fails, problem, write};
 use anyhow::ensure;
 use std::fs;
 use verbatim_tests::client::Client;
+use verbatim_tests::compiled::JSON_SCHEMA;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::Home;
 use verbatim_tests::workspace;
@@ -20,6 +21,7 @@ fn a_schema_file_and_one_command_protect_a_topic() -> anyhow::Result<()> {
     let folder = Folder::new()?;
     let home = Home::new()?.arguments(&PAGE);
     let host = home.start()?;
+    JSON_SCHEMA.provide_in_data(&host.data())?;
     host.create_topic("orders", 10, &[FOREVER])?;
     let client = Client::connect(host.address())?;
     write(&client, "orders", &[VALID, "old"])?;
