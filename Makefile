@@ -63,7 +63,7 @@ test-system: tools ## run all other tests except the long ones: more clients, se
 	@$(MAKE) --no-print-directory quick
 	@$(COUNTED) sh tests/tools/test.sh system
 
-test-computing: ## run only the simulation and the tests inside the schema rules, which the two above leave out with COMPUTING=apart
+test-computing: ## run only the simulations and the tests inside the schema rules, which the two above leave out with COMPUTING=apart
 	@$(COUNTED) sh tests/tools/test.sh computing
 
 prepare: setup ## compile the tests without running them

@@ -25,7 +25,8 @@ suites() (cd tests && $permit_timing "$program" $timing "$@")
 without() { printf -- '--skip %s ' "$@"; }
 
 is_apart() { [ "${COMPUTING:-}" = apart ]; }
-simulated() { ${CARGO:-cargo} test --locked --profile quick --workspace --quiet --test simulation -- --list | sed -n 's/: test$//p'; }
+listed() { ${CARGO:-cargo} test --locked --profile quick --workspace --quiet "$@" --list | sed -n 's/: test$//p'; }
+simulated() { listed --test simulation --test protocol -- && listed --lib -- reconciler::tests::; }
 rule_tests() { timed_tests --manifest-path guest/bundled-rules/Cargo.toml --target-dir target/guest --test rule; }
 
 for filter in $main $switching; do
@@ -35,7 +36,7 @@ done
 # shellcheck disable=SC2046,SC2086
 case $1 in
 main)
-    # Cargo cannot leave out a program of tests, so those of the simulation are skipped by their names.
+    # Cargo cannot leave out a program of tests, so those of the simulations are skipped by their names.
     timed_tests --profile quick --tests -- --exact $(if is_apart; then without $(simulated); fi) || status=$?
     ${CARGO:-cargo} test --locked --profile quick --workspace --no-fail-fast --doc || status=$?
     suites --test-threads 2 $main || status=$?
@@ -46,7 +47,7 @@ system)
     is_apart || rule_tests || status=$?
     ;;
 computing)
-    timed_tests --profile quick --test simulation || status=$?
+    timed_tests --profile quick --tests -- --exact $(simulated) || status=$?
     rule_tests || status=$?
     ;;
 *) fail "choose main, system or computing" ;;
