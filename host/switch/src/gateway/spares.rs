@@ -26,7 +26,9 @@ const TOGETHER_TIME: Duration = Duration::from_millis(80);
 /// The pause after a refusal, and the time without any success after which a broker is left alone.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 const REFUSED_MAX: Duration = Duration::from_secs(10);
+/// The shortest and the longest pause between two searches for wishes.
 const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The longest wait of a switch for its connections.
 const AWAITED_MAX: Duration = Duration::from_secs(180);
 /// The age at which a connection is replaced, because a load balancer may forget it without closing it.
@@ -113,8 +115,9 @@ impl<W: Wish> Spares<W> {
         loop {
             let begun = Instant::now();
             let wishes = wishes().await;
-            // Finding the wishes takes requests, which must not keep a large cluster busy.
-            let pause = INTERVAL.max(4 * begun.elapsed());
+            // Finding the wishes takes requests, which must not keep a large cluster busy. During an outage, they take
+            // minutes, which says nothing about their cost.
+            let pause = (4 * begun.elapsed()).clamp(INTERVAL, INTERVAL_MAX);
             self.fill(&wishes).await;
             sleep(pause).await;
         }
@@ -259,6 +262,23 @@ mod tests {
         fn is_open((): &mut ()) -> bool {
             true
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_during_the_search_for_wishes_is_not_followed_by_a_longer_pause() {
+        const OUTAGE: Duration = Duration::from_secs(40);
+        let broker = Arc::new(Limited { number_max: usize::MAX, accepted: Mutex::default() });
+        let spares = Spares::default();
+        let back = Instant::now() + OUTAGE;
+        let filling = spares.keep_filling(|| {
+            Box::pin(async {
+                sleep_until(back).await;
+                vec![Arc::clone(&broker); 6]
+            })
+        });
+        assert!(timeout(OUTAGE + 2 * INTERVAL_MAX, filling).await.is_err());
+        assert_eq!(spares.count("broker", &()), 6);
+        assert!(!spares.is_awaited());
     }
 
     #[tokio::test(start_paused = true)]
