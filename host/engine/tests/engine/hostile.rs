@@ -55,12 +55,13 @@ fn each_misbehaviour_leads_to_its_failure() {
         let failure = failure(behaviour, &mut unhurried);
         assert!(matches!(failure, Failure::Trap { .. }), "{behaviour:?}: {failure:?}");
     }
+    misbehave(Behaviour::AppendsAll, &mut unhurried).1.expect("the instance works after its traps");
     for behaviour in [Behaviour::Spins, Behaviour::AsksForEver] {
         let failure = failure(behaviour, &mut judge);
         assert!(matches!(failure, Failure::Deadline { .. }), "{behaviour:?}: {failure:?}");
     }
     for behaviour in [Behaviour::GrowsMemory, Behaviour::RefusesEndlessly] {
-        let failure = failure(behaviour, &mut unhurried);
+        let failure = failure(behaviour, &mut judge);
         assert!(matches!(failure, Failure::Memory { .. }), "{behaviour:?}: {failure:?}");
     }
     for behaviour in [Behaviour::RefusesTooLong, Behaviour::WritesEndlessLine] {
