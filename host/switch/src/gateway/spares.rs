@@ -115,8 +115,8 @@ impl<W: Wish> Spares<W> {
         loop {
             let begun = Instant::now();
             let wishes = wishes().await;
-            // Finding the wishes takes requests, which must not keep a large cluster busy. During an outage, they take
-            // minutes, which says nothing about their cost.
+            // Finding the wishes takes requests, which must not keep a large cluster busy. During an outage, they can
+            // take minutes, which says nothing about their cost.
             let pause = (4 * begun.elapsed()).clamp(INTERVAL, INTERVAL_MAX);
             self.fill(&wishes).await;
             sleep(pause).await;
