@@ -1,7 +1,6 @@
 //! The options that limit the time and memory of modules.
 
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,7 +9,7 @@ use verbatim_engine::Compiler;
 use verbatim_modules::ModulesConfig;
 
 use super::Usage;
-use super::values::{Millis, Size, wrong};
+use super::values::{Millis, RecordTime, Size, wrong};
 
 const HEADING: &str = "Budgets of modules";
 /// The default budgets for compiling, which suffice for a rule that contains an interpreter.
@@ -36,29 +35,6 @@ pub(super) struct Budgets {
     /// Memory for compiling a module [default: 4GiB]
     #[arg(long, env = "VERBATIM_MODULE_COMPILE_MEMORY", value_name = "BYTES", help_heading = HEADING)]
     module_compile_memory: Option<Size>,
-}
-
-/// A time that is often shorter than a millisecond.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(try_from = "String")]
-struct RecordTime(Duration);
-
-impl FromStr for RecordTime {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let time = humantime::parse_duration(&text.trim().replace(['µ', 'μ'], "u")).ok();
-        let time = time.filter(|time| (Duration::from_nanos(1)..=Duration::from_secs(1)).contains(time));
-        time.map(Self).ok_or("expected a time with a unit from 1ns to 1s, such as 500us or 5ms")
-    }
-}
-
-impl TryFrom<String> for RecordTime {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
 }
 
 impl Budgets {

@@ -7,7 +7,7 @@ mod lines;
 
 use std::io::BufRead as _;
 use std::pin::pin;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use super::Usage;
 use super::output::{Output, print_error};
 use super::signals::Signals;
 use super::terminal::{self, print_message};
+use super::values::timestamp;
 
 /// The time after a signal for writing the lines that have been read.
 const LAST_WRITES_MAX: Duration = Duration::from_secs(5);
@@ -229,13 +230,4 @@ fn key_separator(text: &str) -> Result<String, &'static str> {
         return Err("expected at least one character, and no line feed");
     }
     Ok(text.replace("\\t", "\t"))
-}
-
-fn timestamp(text: &str) -> Result<i64, &'static str> {
-    let of_date = || {
-        let since = humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        i64::try_from(since.as_millis()).ok()
-    };
-    let ms = text.parse().ok().filter(|ms| *ms >= 0).or_else(of_date);
-    ms.ok_or("expected milliseconds since 1970, or a time in UTC like 2026-01-31T12:00:00Z")
 }

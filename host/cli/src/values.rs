@@ -2,6 +2,7 @@
 
 pub(super) mod address;
 pub(super) mod path;
+mod times;
 mod units;
 
 use std::time::Duration;
@@ -10,8 +11,24 @@ use regex::Regex;
 use serde::{Deserialize, Deserializer};
 use verbatim_mirror::rename::Renames;
 
-pub(super) use self::units::{Fraction, Millis, Rate, Size};
+pub(super) use self::times::{Millis, RecordTime, timestamp};
+pub(super) use self::units::{Fraction, Rate, Size};
 use super::Usage;
+
+/// Parses values of the configuration file like those of flags. Each of them can be a number or a text.
+macro_rules! from_toml {
+    ($($kind:ty),*) => {$(
+        impl TryFrom<toml::Value> for $kind {
+            type Error = String;
+
+            fn try_from(value: toml::Value) -> Result<Self, String> {
+                value.as_str().map_or_else(|| value.to_string().parse(), str::parse)
+            }
+        }
+    )*};
+}
+
+from_toml!(Size, Rate, Millis, Fraction);
 
 /// Returns the error for an invalid value. The place is a command or a table of the configuration file.
 pub(super) fn wrong(place: &str, field: &str, value: &str, expected: &str) -> Usage {

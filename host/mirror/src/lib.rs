@@ -36,6 +36,7 @@ pub mod progress;
 pub mod rename;
 mod requests;
 pub mod selection;
+mod times;
 pub mod verify;
 
 use verbatim_client::committed;

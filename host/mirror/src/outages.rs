@@ -7,6 +7,8 @@ use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::{BrokerProber, Cluster};
 use verbatim_net::client::ClientError;
 
+use crate::times::timestamp;
+
 /// The time between two requests.
 pub(crate) const LISTEN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time within which a broker must answer.
@@ -79,7 +81,7 @@ impl LastResponse {
         if let Some(denied @ ClientError::Denied { .. }) = &self.error {
             return denied.to_string();
         }
-        let since = time(self.at);
+        let since = timestamp(self.at);
         let address = &self.address;
         // The error contains the address as well.
         let cause =
@@ -93,10 +95,6 @@ impl LastResponse {
 pub(crate) fn last_to_fail<'a>(brokers: impl Iterator<Item = &'a LastResponse>) -> Option<&'a LastResponse> {
     let failed: Option<Vec<_>> = brokers.map(|heard| heard.error.is_some().then_some(heard)).collect();
     failed?.into_iter().max_by_key(|heard| heard.last)
-}
-
-pub(crate) fn time(at: SystemTime) -> humantime::Rfc3339Timestamp {
-    humantime::format_rfc3339_seconds(at)
 }
 
 /// Logs the beginning and the end of each outage of a cluster, once each, until this future is dropped.

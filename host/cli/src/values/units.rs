@@ -1,8 +1,7 @@
-//! Sizes, times and fractions. In the configuration file, each of them can be a number or a text.
+//! Sizes and fractions.
 
 use std::num::NonZeroU64;
 use std::str::FromStr;
-use std::time::Duration;
 
 use serde::Deserialize;
 
@@ -18,11 +17,6 @@ pub(crate) struct Size(usize);
 #[serde(try_from = "toml::Value")]
 pub(crate) struct Rate(pub(crate) NonZeroU64);
 
-/// A time in milliseconds, such as `500`, `30s`, `1.5h` or `1h30m`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "toml::Value")]
-pub(crate) struct Millis(u64);
-
 /// A part of a whole, such as `0.01` or `1%`.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "toml::Value")]
@@ -31,16 +25,6 @@ pub(crate) struct Fraction(pub(crate) f64);
 impl Size {
     pub(crate) fn get(self) -> usize {
         self.0
-    }
-}
-
-impl Millis {
-    pub(crate) fn get(self) -> u64 {
-        self.0
-    }
-
-    pub(crate) fn duration(self) -> Duration {
-        Duration::from_millis(self.0)
     }
 }
 
@@ -78,29 +62,21 @@ fn bytes(text: &str) -> Option<u64> {
     let (power, _) = (0..).zip(["", "k", "m", "g", "t"]).find(|(_, known)| *known == letter)?;
     let number = number.trim_end().replace('_', "");
     // Without a unit, a dot probably separates thousands.
-    let (whole, decimals) = number.split_once('.').filter(|_| power > 0).unwrap_or((&number, ""));
-    let scaled = format!("{whole}{decimals}").parse::<u128>().ok()?.checked_mul(base.pow(power))?;
-    let bytes = u64::try_from(scaled / 10_u128.checked_pow(u32::try_from(decimals.len()).ok()?)?).ok()?;
+    if power == 0 && number.contains('.') {
+        return None;
+    }
+    let bytes = u64::try_from(scaled(&number, base.pow(power))?).ok()?;
     if unit.ends_with('b') && unit != lower {
         print_message(&format!("note: {text} is read as {bytes} bytes, not as bits"));
     }
     Some(bytes)
 }
 
-impl FromStr for Millis {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        // For the library, `M` means months.
-        let time = || humantime::parse_duration(&text.trim().to_lowercase()).ok();
-        let whole = |time: Duration| {
-            u64::try_from(time.as_millis()).ok().filter(|ms| Duration::from_millis(*ms) == time)
-        };
-        let ms = text.trim().replace('_', "").parse().ok().or_else(|| time().and_then(whole));
-        ms.map(Self).ok_or_else(|| {
-            format!("expected a number of milliseconds, or a time such as 500ms, 30s, 5m, 1.5h or 7d, not `{text}`")
-        })
-    }
+/// Multiplies a decimal number such as `1.5`, and rounds down.
+pub(super) fn scaled(number: &str, factor: u128) -> Option<u128> {
+    let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
+    let product = format!("{whole}{decimals}").parse::<u128>().ok()?.checked_mul(factor)?;
+    Some(product / 10_u128.checked_pow(u32::try_from(decimals.len()).ok()?)?)
 }
 
 impl FromStr for Fraction {
@@ -114,21 +90,6 @@ impl FromStr for Fraction {
             .map_err(|_| format!("expected a fraction such as 0.01 or 1%, not `{text}`"))
     }
 }
-
-/// Parses values of the configuration file like those of flags.
-macro_rules! from_toml {
-    ($($kind:ty),*) => {$(
-        impl TryFrom<toml::Value> for $kind {
-            type Error = String;
-
-            fn try_from(value: toml::Value) -> Result<Self, String> {
-                value.as_str().map_or_else(|| value.to_string().parse(), str::parse)
-            }
-        }
-    )*};
-}
-
-from_toml!(Size, Rate, Millis, Fraction);
 
 #[cfg(test)]
 mod tests {
@@ -159,24 +120,6 @@ mod tests {
         }
         assert_eq!("2kB/s".parse::<Rate>().map(|rate| rate.0.get()), Ok(2_000));
         assert!("0".parse::<Rate>().is_err_and(|error| error.contains("above 0")));
-    }
-
-    #[test]
-    fn times_have_units() {
-        for (text, expected) in [
-            ("0", 0),
-            ("250", 250),
-            ("250ms", 250),
-            ("30 s", 30_000),
-            ("5M", 300_000),
-            ("1.5h", 5_400_000),
-            ("1m30s", 90_000),
-        ] {
-            assert_eq!(text.parse(), Ok(Millis(expected)), "{text}");
-        }
-        for text in ["", "-1", "1.5", "1,5s", "1us", "soon", "1MB", "99999999999999999999d"] {
-            assert!(text.parse::<Millis>().is_err_and(|error| error.contains("such as 500ms")), "{text}");
-        }
     }
 
     #[test]

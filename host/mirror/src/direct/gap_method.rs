@@ -11,6 +11,7 @@ use super::batcher::{Batcher, Failure, Markers, PartitionLeader, Request};
 use super::transactions::Coordinators;
 use crate::committed::{self, Scan};
 use crate::mutant::Mutant;
+use crate::times::rounded;
 
 /// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
 /// versions, topics, clusters and transactional ids.
@@ -196,13 +197,6 @@ impl std::fmt::Display for Cost {
             units.into_iter().find(|(size, _)| self.bytes / 10 >= *size).unwrap_or((1, "bytes"));
         write!(out, "about {} {unit} and {}", self.bytes / size, rounded(self.time))
     }
-}
-
-/// Formats an estimate without false precision.
-pub(crate) fn rounded(time: Duration) -> impl std::fmt::Display {
-    let seconds = time.as_secs().saturating_add(1);
-    let unit = [3_600, 60, 1].into_iter().find(|unit| seconds / 10 >= *unit).unwrap_or(1);
-    humantime::format_duration(Duration::from_secs(seconds - seconds % unit))
 }
 
 fn times(one: Duration, count: u64) -> Duration {

@@ -9,7 +9,7 @@ use super::SessionEnd;
 use super::rebatch::Append;
 use super::writer::{Writer, now};
 use crate::committed::Scan;
-use crate::direct::gap_method::{Cost, rounded, scaled};
+use crate::direct::gap_method::{Cost, scaled};
 use crate::direct::housekeeping::{START_INTERVAL, WAIT_MAX};
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
@@ -18,6 +18,7 @@ use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::peek::question;
 use crate::mirror::state::State;
 use crate::mutant::Mutant;
+use crate::times;
 
 /// Number of fillers after which they are deleted, so that they do not fill the target's disk.
 const DELETE_EVERY: i64 = 50_000_000;
@@ -83,8 +84,12 @@ impl Writer<'_> {
     }
 
     fn show_filling(&self, start: i64, left: Duration) {
-        let reason =
-            || format!("moving the start of the copy to offset {start}, which takes about {}", rounded(left));
+        let reason = || {
+            format!(
+                "moving the start of the copy to offset {start}, which takes about {}",
+                times::rounded(left)
+            )
+        };
         self.task.handle.enter(State::Aligning, (left >= SHOWN_FROM).then(reason));
     }
 
@@ -132,7 +137,7 @@ impl Writer<'_> {
         let interval = self.direct.housekeeping().await?.start_interval;
         let reason = match interval.filter(|_| !Mutant::UnstoredStart.is_active()) {
             Some(interval) if age < interval + interval / 20 + STORING => format!(
-                "the target needs {} to store the new log start offset ({START_INTERVAL})", humantime::format_duration(interval)
+                "the target needs {} to store the new log start offset ({START_INTERVAL})", times::exact(interval)
             ),
             Some(_) if age < WAIT_MAX && self.is_search_blocked().await? => {
                 "the target has yet to remove the segments of the deleted fillers (log.retention.check.interval.ms)".to_owned()

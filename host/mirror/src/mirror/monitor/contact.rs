@@ -16,7 +16,8 @@ use crate::mirror::context::MirrorContext;
 use crate::mirror::partition_error::remedy_of;
 use crate::mirror::state::{BrokerStatus, State};
 use crate::mirror::status::Silence;
-use crate::outages::{Brokers, LISTEN_INTERVAL, LastResponse, SILENCE_MAX, last_to_fail, time};
+use crate::outages::{Brokers, LISTEN_INTERVAL, LastResponse, SILENCE_MAX, last_to_fail};
+use crate::times::timestamp;
 
 /// The brokers of one cluster.
 struct SideBrokers<'a> {
@@ -100,7 +101,8 @@ impl<'a> SideBrokers<'a> {
         if let Some(heard) = last_to_fail(self.brokers.iter()) {
             return Some(Silence { since: since.min(heard.last), ..self.silence_of(heard) });
         }
-        let reason = format!("the {} has had no leader for this partition since {}", self.name, time(at));
+        let reason =
+            format!("the {} has had no leader for this partition since {}", self.name, timestamp(at));
         Some(self.outage(reason, since))
     }
 

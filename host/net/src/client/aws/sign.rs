@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::SystemTime;
 
 use ring::{digest, hmac};
+use time::UtcDateTime;
 
 use super::credentials::Credentials;
 
@@ -25,8 +26,9 @@ impl Request<'_> {
     pub(super) fn sign(self, credentials: &Credentials) -> Vec<(&'static str, String)> {
         let region = self.region;
         let service = self.service;
-        let time = humantime::format_rfc3339_seconds(self.at).to_string().replace(['-', ':'], "");
-        let date = time.split('T').next().unwrap_or_default();
+        let at = UtcDateTime::from(self.at);
+        let date = format!("{:04}{:02}{:02}", at.year(), u8::from(at.month()), at.day());
+        let time = format!("{date}T{:02}{:02}{:02}Z", at.hour(), at.minute(), at.second());
         let scope = format!("{date}/{region}/{service}/aws4_request");
         let mut parameters = self.parameters;
         parameters.extend([
@@ -44,7 +46,7 @@ impl Request<'_> {
         let canonical = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", hash(""));
         let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hash(&canonical));
         let secret = format!("AWS4{}", credentials.secret.0).into_bytes();
-        let signature = [date, region, service, "aws4_request", &text].iter().fold(secret, |key, part| {
+        let signature = [&date, region, service, "aws4_request", &text].iter().fold(secret, |key, part| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
         });
         parameters.push(("X-Amz-Signature", hex(&signature)));

@@ -6,6 +6,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::thread;
 
+use time::UtcDateTime;
+use time::format_description::well_known::Rfc3339;
+
 use super::*;
 
 const KEY: &str = "AKIDEXAMPLE";
@@ -30,7 +33,7 @@ fn credentials(token: Option<&str>) -> Credentials {
 }
 
 fn at(time: &str) -> SystemTime {
-    humantime::parse_rfc3339(time).unwrap()
+    UtcDateTime::parse(time, &Rfc3339).unwrap().into()
 }
 
 fn aws<const N: usize>(options: &str, variables: [(&str, &str); N]) -> Result<Aws, PropertyError> {

@@ -25,6 +25,7 @@ use crate::direct::{Effort, PartitionEffort};
 use crate::mirror::gap_scan::{CLEANING, GapScan, prefers_fillers};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::target::DirectTarget;
+use crate::times;
 use crate::{concurrently, configs};
 
 /// Number of places at which a log is read, and the bytes at each one.
@@ -144,7 +145,7 @@ impl TargetAbilities {
                 "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
             )));
             notes.extend(interval.map(|interval| {
-                Caveat(format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", humantime::format_duration(interval)))
+                Caveat(format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", times::exact(interval)))
             }));
         }
         if filled.offsets > 0 {
