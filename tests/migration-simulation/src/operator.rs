@@ -215,8 +215,13 @@ impl World {
         if action == Action::Abort {
             self.dismiss_mirror();
         }
-        let id = self.launch(action, None);
+        let mut id = self.launch(action, None);
         self.await_all();
+        if self.has_met_sleeping_gateway(id) {
+            self.journal.count("calm: repeated because of a suspended gateway".to_owned());
+            id = self.launch(action, None);
+            self.await_all();
+        }
         match &self.processes[id].exit {
             None => return,
             Some(Exit::Success) => self.journal.count(format!("calm: {action:?} from {:?}", self.source)),
@@ -239,6 +244,15 @@ impl World {
         }
         self.judge_rest();
         if self.scenario.is_live { self.check_clients() } else { self.use_target() }
+    }
+
+    /// Returns true if a transaction has outlasted the hold while a gateway was suspended. Its producer loses a second
+    /// each time that it chooses this gateway.
+    fn has_met_sleeping_gateway(&self, id: usize) -> bool {
+        self.scenario.is_live
+            && self.live.gateways.iter().any(|gateway| self.processes[*gateway].is_paused)
+            && matches!(&self.processes[id].exit, Some(Exit::Failure(text))
+                if text.contains("nothing was promoted within the hold") && text.contains("has an open transaction"))
     }
 
     /// Returns the command that must succeed. First deletes the copies that only the operator can give up.

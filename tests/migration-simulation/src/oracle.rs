@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::kafka::Topic;
 use crate::kafka::log::{Log, Record};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,7 +27,7 @@ pub(crate) enum Violation {
     WrongAcl,
     RestoredAcl,
     WrongPartitions,
-    /// Verbatim has deleted a topic that is in use, or records that it has not written.
+    /// Verbatim has deleted a topic that is in use, or records that it has not written, except in a [renewable](is_renewable) copy.
     Deletion,
     /// A promoted copy lacks a record, or has one at another offset.
     Misplaced,
@@ -88,6 +89,17 @@ pub(crate) fn difference(source: &Log, copy: &Log, from: i64) -> Option<i64> {
     let omitted =
         lacking(copy, source.records().filter(|record| (source.start..copy.end).contains(&record.offset)));
     added.or(omitted).or((copy.end > source.end).then_some(source.end))
+}
+
+/// Returns true if a copy is spoiled, and its source still has all its records.
+fn is_renewable(source: &Topic, copy: &Topic) -> bool {
+    let logs = || source.logs.iter().zip(&copy.logs);
+    let is_spoiled = logs().any(|(source, copy)| difference(source, copy, copy.start).is_some());
+    let is_contained = logs().all(|(source, copy)| {
+        let own = || copy.records().filter(|record| record.offset >= copy.start && !record.is_filler());
+        own().all(|record| record.offset >= source.start) && lacking(source, own()).is_none()
+    });
+    is_spoiled && is_contained && copy.logs.len() <= source.logs.len()
 }
 
 /// Returns the offset of the first of these records that a log has never had.

@@ -3,11 +3,12 @@
 use serde_json::Value;
 use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC};
 
-use super::{Violation, difference};
+use super::{Violation, difference, is_renewable};
 use crate::chains::CHAINS;
 use crate::kafka::log::Record;
 use crate::kafka::{Change, Partition, Side, Topic};
 use crate::ledger::{Promotion, Stage, State};
+use crate::process::Action;
 use crate::scenario::Weather;
 use crate::system::{Ms, now};
 use crate::world::World;
@@ -72,7 +73,7 @@ impl World {
                         format!("{who} commits {offset} of {partition}"),
                     );
                 }
-                Change::Deletion { name, topic } => self.judge_deletion(side, &who, &name, &topic),
+                Change::Deletion { name, topic } => self.judge_deletion(side, process, &who, &name, &topic),
                 Change::Other(text) => self.journal.note(format_args!("{who} {text}")),
             }
         }
@@ -106,12 +107,17 @@ impl World {
         self.ledgers.get(name).is_some_and(|ledger| ledger.home == side)
     }
 
-    fn judge_deletion(&mut self, side: Side, who: &str, name: &str, topic: &Topic) {
+    fn judge_deletion(&mut self, side: Side, process: Option<usize>, who: &str, name: &str, topic: &Topic) {
         let text =
             format!("{who} deletes {name}{}", if topic.id.is_nil() { ", which has no id" } else { "" });
         if name != STATE_TOPIC {
+            let is_renewal = process.is_some_and(|id| self.processes[id].command.action == Action::Run)
+                && self.clusters[side.other()]
+                    .topics
+                    .get(name)
+                    .is_some_and(|source| is_renewable(source, topic));
             return self.judge(
-                self.is_home(side, name) || topic.has_foreign_records(),
+                self.is_home(side, name) || topic.has_foreign_records() && !is_renewal,
                 Violation::Deletion,
                 text,
             );
