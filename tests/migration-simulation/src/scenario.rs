@@ -108,9 +108,9 @@ impl Scenario {
         self.grows = false;
         [self.has_mirror, self.has_waves] = [trap == Trap::UnfinishedReturn; 2];
         let adopts = matches!(trap, Trap::SlowPreparation | Trap::LostStep);
-        self.is_live = self.has_waves || adopts;
+        self.is_live = self.has_waves || adopts || trap == Trap::MirroredReturn;
         self.has_transactions |= adopts;
-        self.returns |= trap == Trap::AbortedReturn;
+        self.returns |= matches!(trap, Trap::AbortedReturn | Trap::MirroredReturn);
         if trap == Trap::LateFence {
             // Only a mirror that is no super user takes the denial of the fence away.
             for setup in &mut self.setups.0 {

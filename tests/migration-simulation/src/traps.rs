@@ -2,16 +2,17 @@
 
 use verbatim_admin::migration::Phase;
 use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_mirror::fence::MARKER;
 use verbatim_protocol::names::{RECEIPT_PREFIX, STATE_TOPIC};
 use verbatim_switch::Stage;
 
 use crate::applications::{APPLICATION, GROUP, TOPICS};
 use crate::faults::{Fault, Signal, Strike};
-use crate::kafka::acls::Operation;
+use crate::kafka::acls::{Acl, Operation};
 use crate::kafka::log::Author;
 use crate::kafka::wire::Call;
 use crate::kafka::{Partition, Side};
-use crate::ledger::Property;
+use crate::ledger::{self, Ledger, Property};
 use crate::network::LATE_REQUEST_MAX;
 use crate::operator::PATIENCE;
 use crate::oracle::Violation;
@@ -19,7 +20,7 @@ use crate::process::{Action, Command, Exit};
 use crate::scenario::{pick, within};
 use crate::sockets::Packet;
 use crate::system::{Ms, START, now};
-use crate::world::{TICK, World};
+use crate::world::{Event, TICK, World};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trap {
@@ -40,6 +41,8 @@ pub(crate) enum Trap {
     LateCreation,
     /// The way back is aborted, and the source deletes or compacts away what it has copied.
     AbortedReturn,
+    /// A mirror starts while the way back through gateways ends, and copies the topics that have just returned.
+    MirroredReturn,
 }
 
 /// The moment at which the suspended abort wakes.
@@ -54,7 +57,7 @@ enum Waking {
 }
 
 impl Trap {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::LateFence,
         Self::RisingStart,
         Self::LateCommit,
@@ -63,6 +66,7 @@ impl Trap {
         Self::LostStep,
         Self::LateCreation,
         Self::AbortedReturn,
+        Self::MirroredReturn,
     ];
 }
 
@@ -77,6 +81,7 @@ impl World {
             Trap::LostStep => self.lose_step(),
             Trap::LateCreation => self.create_late(),
             Trap::AbortedReturn => self.abort_return(),
+            Trap::MirroredReturn => self.mirror_return(),
         }
     }
 
@@ -183,6 +188,57 @@ impl World {
             }
         }
         self.move_from(Side::New);
+    }
+
+    fn mirror_return(&mut self) {
+        let forward = self.launch(Action::Run, None);
+        self.await_success(forward);
+        self.source = Side::New;
+        let back = self.launch(Action::Run, None);
+        self.run_until(PATIENCE, |world| world.processes[back].phase == Phase::Finishing);
+        self.scenario.has_mirror = true;
+        // Else the mirror comes at any moment of this command or of its repetition.
+        let is_early = self.random.one_in(3);
+        let delay = if is_early { 1 } else { within(&mut self.random, 1..8_000) };
+        self.schedule(now() + delay, Event::MirrorRestart);
+        if is_early {
+            self.processes[back].is_paused = true;
+            self.await_copies();
+            self.resume(back, false);
+        }
+        self.await_success(back);
+        self.repeat_return();
+        self.await_copies();
+        if self.scenario.fences {
+            self.return_to_fence();
+        }
+        self.repeat_return();
+        self.check_clients();
+    }
+
+    fn await_copies(&mut self) {
+        let is_copy = |ledger: &Ledger| *ledger.stage(Side::New) == ledger::Stage::Copy;
+        if !self.run_until(PATIENCE, |world| world.ledgers.values().all(is_copy)) {
+            self.journal.report(Violation::MissedTrap, "the mirror copies nothing".to_owned());
+        }
+    }
+
+    fn repeat_return(&mut self) {
+        let id = self.launch(Action::Run, None);
+        self.await_success(id);
+    }
+
+    /// Repeats the way back while the old cluster has the fence of a further migration.
+    fn return_to_fence(&mut self) {
+        let marker = Acl::deny(MARKER, Operation::Write, TOPICS[0]);
+        self.clusters[Side::Old].acls.insert(marker.clone());
+        let id = self.launch(Action::Run, None);
+        self.await_all();
+        if !matches!(&self.processes[id].exit, Some(Exit::Failure(text)) if text.contains("other direction"))
+        {
+            self.journal.report(Violation::FalseSuccess, format!("p{id} ignores a further migration"));
+        }
+        self.clusters[Side::Old].acls.remove(&marker);
     }
 
     fn write_same_key(&mut self, partition: &Partition) {

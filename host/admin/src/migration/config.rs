@@ -147,6 +147,10 @@ impl MigrationConfig {
     pub(super) fn direct(&self) -> Option<&DirectConfig> {
         self.mirror.target_config.direct()
     }
+
+    pub(super) const fn is_live_return(&self) -> bool {
+        self.is_back && self.live.is_some()
+    }
 }
 
 /// The facts about a host that the cluster does not reveal.

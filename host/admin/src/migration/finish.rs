@@ -25,7 +25,7 @@ use super::host::Host;
 use super::plan::Plan;
 use super::readiness::LastLook;
 use super::report::Report;
-use super::roles::{self, Role, Topic};
+use super::roles::{self, Role, Roles, Topic};
 use super::waves::{part, returned};
 use super::write_intervals::{QUIET_UNKNOWN, later};
 use super::{Migration, deletion, failing, fencing, live, security, verification};
@@ -132,18 +132,43 @@ pub(super) async fn remove_state(config: &MigrationConfig, clusters: &Clusters) 
 
 /// Compares both clusters once more. `expected` contains the topics that this run has moved, or has found moved.
 async fn check(
-    Migration { config, clusters, .. }: &Migration,
+    migration: &Migration,
     expected: &BTreeSet<&str>,
     promoted: Option<&Promoted>,
     report: &mut Report,
 ) -> anyhow::Result<()> {
+    let Migration { config, clusters, .. } = migration;
     fencing::keep(config, clusters, &Vec::from_iter(expected.iter().copied())).await?;
-    let roles = roles::find_again(config, clusters).await?;
+    let mut roles = roles::find_again(config, clusters).await?;
+    let standbys = |roles: &Roles| roles.names(|topic| topic.has_standby).len();
+    loop {
+        let mut draft = report.clone();
+        let compared = compare(migration, &roles, expected, promoted, &mut draft).await;
+        // A mirror that has begun to copy a returned topic meanwhile looks like a forgotten application.
+        if draft.problems.len() > report.problems.len()
+            && config.is_live_return()
+            && let Ok(later) = roles::find_again(config, clusters).await
+            && standbys(&later) > standbys(&roles)
+        {
+            roles = later;
+        } else {
+            *report = draft;
+            return compared;
+        }
+    }
+}
+
+async fn compare(
+    Migration { config, clusters, .. }: &Migration,
+    roles: &Roles,
+    expected: &BTreeSet<&str>,
+    promoted: Option<&Promoted>,
+    report: &mut Report,
+) -> anyhow::Result<()> {
     let has_moved = |topic: &Topic| match topic.role {
         Role::Promoted(_) => true,
         Role::Unrecorded => expected.contains(topic.name()) && topic.copy.is_none(),
-        Role::SourceIsCopy(is_standby) => is_standby && config.accepts_standby,
-        _ => false,
+        _ => topic.has_standby,
     };
     let returned = roles.names(|topic| {
         !has_moved(topic) && matches!(topic.role, Role::Replaced(_) | Role::SourceIsCopy(true))
@@ -165,7 +190,7 @@ async fn check(
     };
     let ends = moved.check_records(report).await?;
     moved.move_late_commits(&ends, &roles.mandate, report).await?;
-    security::copy(config, clusters, &roles, report).await?;
+    security::copy(config, clusters, roles, report).await?;
     moved.check_configs(report).await?;
     note_denials(&clusters.target, roles.names(has_moved), report).await;
     let lacking = roles.names(|topic| !has_moved(topic));

@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Permit, TopicInfo, Topics, id_text};
 use verbatim_mirror::direct::{Described, Mandate};
+use verbatim_mirror::fence;
 use verbatim_mirror::selection::Selection;
 use verbatim_mirror::verify::Both;
 use verbatim_net::backoff::Patience;
@@ -54,6 +55,8 @@ pub(super) struct Topic {
     pub(super) copy: Option<Described>,
     /// True if the source has got its topic by `--back`.
     pub(super) has_returned: bool,
+    /// True if the topic counts as moved although the source's topic has become a copy of the target's.
+    pub(super) has_standby: bool,
 }
 
 /// The cluster in which applications are to write to a topic.
@@ -223,7 +226,11 @@ pub(super) async fn find(
         let copy = theirs.direct.get(&info.name).cloned();
         let has_returned =
             ours.direct.get(&info.name).and_then(|own| own.choices).is_some_and(|had| had.is_back);
-        topics.push(Topic { source: info, target: found, role, home, copy, has_returned });
+        let has_standby = role == Role::SourceIsCopy(true) && config.accepts_standby;
+        topics.push(Topic { source: info, target: found, role, home, copy, has_returned, has_standby });
+    }
+    if config.is_live_return() && !config.accepts_standby {
+        accept_mirrored(&mut topics, &ours, target).await?;
     }
     topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
     let is_host = is_host(&first, controller).await? == Some(true);
@@ -232,6 +239,38 @@ pub(super) async fn find(
     let unmatched = selected.unmatched;
     let warnings = selected.warnings;
     Ok(Roles { topics, unmatched, warnings, unselected, at_target, is_host, has_records, mandate })
+}
+
+/// Accepts the copies that a mirror makes again as soon as their topics have returned through gateways.
+async fn accept_mirrored(topics: &mut [Topic], ours: &Copies, target: &Client) -> anyhow::Result<()> {
+    let mirrored = Vec::from_iter(
+        topics.iter_mut().filter(|topic| is_copied_after_return(topic, ours.direct.get(topic.name()))),
+    );
+    if mirrored.is_empty() {
+        return Ok(());
+    }
+    // A fence belongs to a further migration, which has begun its cut-over.
+    let fenced = match fence::fenced(&target.cluster).await {
+        // The target has no authorizer, or hides its ACLs.
+        Err(error) if !error.is_temporary() => BTreeSet::new(),
+        read => target.with_address(read)?,
+    };
+    for topic in mirrored {
+        topic.has_standby = !fenced.contains(topic.name());
+    }
+    Ok(())
+}
+
+/// Returns true if `--back` has moved the topic, and the source's topic, which `own` describes, is only a copy since.
+fn is_copied_after_return(topic: &Topic, own: Option<&Described>) -> bool {
+    let has_returned = |copy: &Described| {
+        copy.is_promoted
+            && copy.source_topic_id == topic.source.id
+            && copy.choices.is_some_and(|had| had.is_back)
+    };
+    topic.role == Role::SourceIsCopy(true)
+        && topic.copy.as_ref().is_some_and(has_returned)
+        && own.is_some_and(|own| own.promoted_at.is_none() && !own.is_sealed && !own.is_aborted)
 }
 
 async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow::Result<Copies> {

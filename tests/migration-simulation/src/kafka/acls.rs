@@ -18,6 +18,7 @@ const ANY: i8 = 1;
 const TOPIC: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
+const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +51,10 @@ impl Acl {
             operation: operation as i8,
             permission: ALLOW,
         }
+    }
+
+    pub(crate) fn deny(principal: &str, operation: Operation, topic: &str) -> Self {
+        Self { permission: DENY, ..Self::allow(principal, operation, topic) }
     }
 
     pub(crate) fn is_denial_of(&self, topic: &str) -> bool {

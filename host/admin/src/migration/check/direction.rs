@@ -20,9 +20,10 @@ pub(super) fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) {
             named(&roles.names(|_| true))
         );
         let mut moves = roles.topics.iter().map(|topic| choices(topic).map(|had| had.is_back));
+        let has_standby = config.accepts_standby || roles.topics.iter().any(|topic| topic.has_standby);
         if moves.clone().all(|was_back| was_back == Some(false)) {
             plan.problems.push(text);
-        } else if !config.accepts_standby && moves.all(|was_back| was_back != Some(true)) {
+        } else if !has_standby && moves.all(|was_back| was_back != Some(true)) {
             plan.warn(text);
         }
     }

@@ -199,7 +199,7 @@ async fn decide(
         Role::ExactCopy | Role::DirectCopy(_) => Ok(Decision::Step(Step::Resume)),
         Role::Promoting { .. } => Ok(Decision::Step(Step::Promote)),
         Role::Promoted(_) => Ok(Decision::Step(Step::Done)),
-        Role::SourceIsCopy(true) if config.accepts_standby => Ok(Decision::Step(Step::Done)),
+        Role::SourceIsCopy(true) if topic.has_standby => Ok(Decision::Step(Step::Done)),
         Role::SourceIsCopy(true) => Err(anyhow!(
             "{from} has a copy from {to}, so this would close the loop {to} -> {from} -> {to}; complete or --abort the migration in the other direction"
         )),

@@ -26,8 +26,10 @@ impl Moved<'_> {
         let mut ours = source.with_address(groups::read(&source.cluster, patterns, false).await)?;
         let topics: BTreeSet<&str> = self.topics.iter().map(|topic| topic.name()).collect();
         ours.retain(|_, group| group.reads(|topic| topics.contains(topic)));
-        // After the return of a wave, the running mirror copies its newer commits to the cluster that it has left.
-        let mirrored = match self.config.part.as_ref().is_some_and(|part| part.movement.is_return()) {
+        // After a return, a running mirror copies the newer commits to the cluster that the groups have left.
+        let is_mirrored = self.config.part.as_ref().is_some_and(|part| part.movement.is_return())
+            || self.topics.iter().any(|topic| topic.has_standby);
+        let mirrored = match is_mirrored {
             true => target.with_address(groups::read(&target.cluster, patterns, false).await)?,
             false => Groups::new(),
         };
