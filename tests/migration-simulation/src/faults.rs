@@ -164,13 +164,12 @@ impl Strike {
     }
 
     pub(crate) const fn stranding() -> Self {
-        Self {
-            from: Phase::Checking,
-            stage: Some(Stage::Serving),
-            aim: Some("IdempotentWrite"),
-            rarity: 1,
-            fault: Fault::Before(Signal::Suspend),
-        }
+        Self::in_stage(Stage::Serving, "IdempotentWrite", Fault::Before(Signal::Suspend))
+    }
+
+    /// Strikes at the first request of this kind in this stage, also if it only reads.
+    pub(crate) const fn in_stage(stage: Stage, aim: &'static str, fault: Fault) -> Self {
+        Self { from: Phase::Checking, stage: Some(stage), aim: Some(aim), rarity: 1, fault }
     }
 
     /// Strikes at the first change of this kind.

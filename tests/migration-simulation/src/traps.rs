@@ -197,14 +197,24 @@ impl World {
         let back = self.launch(Action::Run, None);
         self.run_until(PATIENCE, |world| world.processes[back].phase == Phase::Finishing);
         self.scenario.has_mirror = true;
-        // Else the mirror comes at any moment of this command or of its repetition.
-        let is_early = self.random.one_in(3);
-        let delay = if is_early { 1 } else { within(&mut self.random, 1..8_000) };
-        self.schedule(now() + delay, Event::MirrorRestart);
-        if is_early {
-            self.processes[back].is_paused = true;
-            self.await_copies();
-            self.resume(back, false);
+        match self.random.below(3) {
+            0 => {
+                self.processes[back].is_paused = true;
+                self.mirror_beside(back);
+            }
+            1 => {
+                // After its wait for slow producers, the command has just found that the topics are no copies.
+                self.pass(3_000);
+                self.spring(
+                    back,
+                    Strike::in_stage(Stage::Left, "DescribeConfigs", Fault::Before(Signal::Suspend)),
+                );
+                self.mirror_beside(back);
+            }
+            _ => {
+                let at = now() + within(&mut self.random, 1..8_000);
+                self.schedule(at, Event::MirrorRestart);
+            }
         }
         self.await_success(back);
         self.repeat_return();
@@ -214,6 +224,14 @@ impl World {
         }
         self.repeat_return();
         self.check_clients();
+    }
+
+    /// Lets a new mirror copy for a while, and then wakes this command.
+    fn mirror_beside(&mut self, paused: usize) {
+        self.start_mirror();
+        self.await_copies();
+        self.pass(2_000);
+        self.resume(paused, false);
     }
 
     fn await_copies(&mut self) {
