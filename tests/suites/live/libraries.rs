@@ -133,6 +133,7 @@ fn no_library_notices_a_round_trip() -> anyhow::Result<()> {
     connect.check()?;
     routing::a_former_leader_gets_no_fetch(&site)?;
     routing::a_former_leader_gets_no_unacknowledged_write(&site)?;
+    routing::an_elected_leader_keeps_its_writes(&site)?;
     let faults = Vec::from_iter(all.iter().filter_map(|one| check(one).beside(one.name, || one.log()).err()));
     ensure!(faults.is_empty(), "{faults:#?}");
     Ok(())

@@ -1,4 +1,4 @@
-//! The leaders that a connection has looked up for its writes with `acks=0`. Makes no request.
+//! The leaders that a connection has looked up for its writes. Makes no request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_protocol::messages::MetadataResponse;
 
-const TRUSTED: Duration = Duration::from_secs(1);
+/// The time for which a known leader needs no new lookup.
+pub(crate) const TRUSTED: Duration = Duration::from_secs(1);
 
 /// All topics expire together, so that their number does not multiply the round trips.
 #[derive(Clone, Default)]

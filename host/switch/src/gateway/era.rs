@@ -130,7 +130,14 @@ impl Era {
 
     /// Returns true while requests from before the switch are to be expected.
     pub fn is_recent(&self) -> bool {
-        let age = || Duration::from_millis(now_ms().abs_diff(self.handover.at_ms));
-        RECENT > if self.is_witnessed { self.begun.elapsed() } else { age() }
+        self.age() < RECENT
+    }
+
+    /// Returns the time since the switch.
+    pub fn age(&self) -> Duration {
+        match self.is_witnessed {
+            true => self.begun.elapsed(),
+            false => Duration::from_millis(now_ms().abs_diff(self.handover.at_ms)),
+        }
     }
 }

@@ -169,6 +169,20 @@ pub(super) fn a_former_leader_gets_no_unacknowledged_write(site: &Plain) -> anyh
     Ok(())
 }
 
+/// Writes at the leader of an election that the gateway has not noticed. After a refusal, the next writes would overtake this one.
+pub(super) fn an_elected_leader_keeps_its_writes(site: &Plain) -> anyhow::Result<()> {
+    let index = 2;
+    let partition = usize::try_from(index)?;
+    let wire = &mut connect(site, elect(site, index)?)?;
+    let direct = &mut Client::new(first_broker(site)?, "");
+    // A broker's metadata can name it as the leader before it serves the partition.
+    wait_for("serving leader", PATIENCE, || Ok(direct.offset(TOPIC, partition, LATEST).ok()))?;
+    let batch = topics::records(BatchBuilder::new(0), "elected", 1)?;
+    let written = wire.call(9, &topics::produce(TOPIC, partition, -1, batch)?)?;
+    ensure!(codes(&written) == [(index, 0)], "{written:?}");
+    Ok(())
+}
+
 /// Fetches after an election. As a follower, the former leader would answer a fetch without an epoch.
 pub(super) fn a_former_leader_gets_no_fetch(site: &Plain) -> anyhow::Result<()> {
     let wire = &mut connect(site, elect(site, 0)?)?;

@@ -25,7 +25,7 @@ use crate::messages::api::Destination;
 use crate::produce::detours::Detour;
 use crate::translation::leader_epochs::FENCED_EPOCH;
 use crate::upstream::forwarded::Forwarded;
-use crate::upstream::leaders::Leaders;
+use crate::upstream::leaders::{Leaders, TRUSTED};
 
 /// The leaders that were looked up in each cluster.
 pub(super) type LookedUp = BTreeMap<Role, Leaders>;
@@ -70,13 +70,7 @@ impl<'a> Forwarder<'a> {
             if !own.iter().any(is_in_doubt) {
                 continue;
             }
-            let mut leaders =
-                std::mem::take(&mut self.session.upstream(cluster).await.map_err(upstream)?.leaders);
-            let due = leaders.take_due(own.iter().map(|(topic, _)| *topic));
-            if !due.is_empty() {
-                leaders.learn(self.describe(cluster, due).await?);
-            }
-            self.session.upstream(cluster).await.map_err(upstream)?.leaders = leaders.clone();
+            let leaders = self.leaders(cluster, &own).await?;
             if is_chosen
                 && own.iter().any(|(topic, index)| leaders.of(topic, *index).is_some_and(|id| id < 0))
             {
@@ -85,6 +79,48 @@ impl<'a> Forwarder<'a> {
             all.insert(self.shared.clusters.side(cluster).role, leaders);
         }
         Ok(all)
+    }
+
+    /// Forgets the leaders of a switch that an election has replaced by the broker that the client has chosen.
+    ///
+    /// The former leader would refuse the first writes, and later ones would overtake them. librdkafka then repeats stored batches
+    /// under a new epoch.
+    pub(super) async fn follow_elections(
+        &mut self,
+        eras: &Eras,
+        request: &ProduceRequest,
+    ) -> Result<(), Closed> {
+        let chosen = self.session.chosen_era(eras);
+        let (_, home) = self.session.broker(chosen).await.map_err(upstream)?;
+        let is_in_doubt = |&(topic, index): &(&str, i32)| {
+            let era = eras.of_topic(topic);
+            Arc::ptr_eq(&era.link, &chosen.link)
+                && era.age() >= TRUSTED
+                && recent_leader(era, topic, index).is_some_and(|id| id != home)
+        };
+        let doubtful = Vec::from_iter(request.partitions().filter(is_in_doubt));
+        if doubtful.is_empty() {
+            return Ok(());
+        }
+        let leaders = self.leaders(chosen, &doubtful).await?;
+        for (topic, index) in doubtful {
+            if leaders.of(topic, index) == Some(home) {
+                eras.of_topic(topic).forget_leader(topic, index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the leaders that this connection knows, after a lookup of those that are due.
+    async fn leaders(&mut self, cluster: &Era, partitions: &[(&str, i32)]) -> Result<Leaders, Closed> {
+        let mut leaders =
+            std::mem::take(&mut self.session.upstream(cluster).await.map_err(upstream)?.leaders);
+        let due = leaders.take_due(partitions.iter().map(|(topic, _)| *topic));
+        if !due.is_empty() {
+            leaders.learn(self.describe(cluster, due).await?);
+        }
+        self.session.upstream(cluster).await.map_err(upstream)?.leaders = leaders.clone();
+        Ok(leaders)
     }
 
     /// Keeps a write from overtaking those that its client has sent to the leaders of the old cluster.

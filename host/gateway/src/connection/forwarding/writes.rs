@@ -53,6 +53,7 @@ impl<'a> Forwarder<'a> {
         let mut write = self.note_write(&request);
         let mut refused = RefusedBatches::default();
         if self.may_be_misled(&sent) {
+            Box::pin(self.follow_elections(&eras, &request)).await?;
             write.detour = self.keep_order(&eras, &head, &request).await?;
         }
         let leaders = match write.has_acks_0 {
