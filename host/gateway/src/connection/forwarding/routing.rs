@@ -3,7 +3,7 @@
 //! Otherwise a switch would change most leaders at once, and clients without retries or idempotence would fail or reorder.
 //!
 //! Between waves, it also serves or turns away the requests that reach a broker of the wrong cluster. For a write with `acks=0`, it looks
-//! up the leaders if a switch or a substitute may have misled the client.
+//! up the leaders if a switch or a substitute may have misled the client. No write is taken away from a newly elected leader.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
