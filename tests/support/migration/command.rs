@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
 use tempfile::NamedTempFile;
@@ -22,6 +22,8 @@ const LAST_LINES: Duration = Duration::from_millis(200);
 pub struct Migrating {
     child: Child,
     lines: Receiver<String>,
+    /// The moments at which the verified share of the copies has reached a new height.
+    advances: Receiver<Instant>,
     values: Vec<Value>,
     stderr: NamedTempFile,
 }
@@ -47,9 +49,10 @@ impl Migrating {
         command.args(["--output", "json"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.stderr(stderr.reopen()?).spawn()?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
-        let (sender, lines) = mpsc::channel();
-        thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Ok(Self { child, lines, values: Vec::new(), stderr })
+        let (line_sender, lines) = mpsc::channel();
+        let (advance_sender, advances) = mpsc::channel();
+        thread::spawn(move || pass_on(output, &line_sender, &advance_sender));
+        Ok(Self { child, lines, advances, values: Vec::new(), stderr })
     }
 
     /// Starts a command, and waits until it has paused itself just before a step. SIGCONT resumes it.
@@ -60,16 +63,34 @@ impl Migrating {
         command.env("VERBATIM_TEST_PAUSE_AT", step);
         let mut started = Self::start(command)?;
         let status = format!("/proc/{}/status", started.child.id());
-        let paused = watch_for("pause", PATIENCE, || {
+        let paused = started.watch_for("pause", |started| {
             ensure!(started.is_running(), "the command has ended early, or was built without test hooks");
             Ok(fs::read_to_string(&status)?.contains("State:\tT").then_some(()))
         });
         paused.with_context(|| {
-            // It tells what the command has waited for.
-            let last = started.lines.try_iter().last().unwrap_or_default();
-            format!("before the step {step}: {last}\n{}", started.output())
+            // They tell what the command has waited for, and whether it was slow or stuck.
+            let lines = Vec::from_iter(started.lines.try_iter()).join("\n");
+            format!("before the step {step}: {lines}\n{}", started.output())
         })?;
         Ok(started)
+    }
+
+    /// Counts the time limit from the last advance of the copies, because their backlog and the machine decide how long they take.
+    fn watch_for<T>(
+        &mut self,
+        what: &str,
+        mut probe: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
+    ) -> anyhow::Result<T> {
+        let mut since = Instant::now();
+        watch_for(what, Duration::MAX, || {
+            since = self.advances.try_iter().fold(since, Instant::max);
+            let found = probe(self)?;
+            ensure!(
+                found.is_some() || since.elapsed() < PATIENCE,
+                "no {what} and no progress for {PATIENCE:?}"
+            );
+            Ok(found)
+        })
     }
 
     /// Returns the next result, or `None` at the deadline.
@@ -158,7 +179,10 @@ impl Migrating {
     /// # Errors
     /// As [`Migrating::end`].
     pub fn end_with_any(mut self, codes: &[i32]) -> anyhow::Result<Ended> {
-        let status = run::wait(&mut self.child, PATIENCE);
+        let status = self.watch_for("end of the command", |running| Ok(running.child.try_wait()?));
+        if status.is_err() {
+            self.child.kill()?;
+        }
         for line in &self.lines {
             self.values.push(serde_json::from_str(&line)?);
         }
@@ -189,6 +213,21 @@ impl Migrating {
             stderr: fs::read_to_string(&self.stderr).unwrap_or_default(),
         }
     }
+}
+
+/// Passes on the lines of the command, and the moments at which its copies advance.
+fn pass_on(output: impl BufRead, lines: &Sender<String>, advances: &Sender<Instant>) -> anyhow::Result<()> {
+    let mut highest = None;
+    for line in output.lines().map_while(Result::ok) {
+        let value = serde_json::from_str::<Value>(&line).unwrap_or_default();
+        let verified = value.get("verified_percent").and_then(Value::as_u64);
+        if verified > highest {
+            highest = verified;
+            advances.send(Instant::now())?;
+        }
+        lines.send(line)?;
+    }
+    Ok(())
 }
 
 impl Drop for Migrating {
